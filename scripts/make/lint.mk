@@ -18,7 +18,7 @@ erlang-format:
 clippy:
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings
 	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
-	$(CARGO) clippy --package cluster-client --package cluster-sdk --package libcluster --no-default-features --features cluster-sdk/host -- --deny warnings
+	$(CARGO) clippy --package cluster-client --package cluster-sdk --package libcluster --no-default-features -- --deny warnings
 
 .PHONY: doc
 doc:

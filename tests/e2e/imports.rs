@@ -32,18 +32,8 @@ const LAYERS: [&str; 17] = [
 ];
 
 /// Parts of `cluster-sdk`, from the highest layer to the lowest.
-const SDK_LAYERS: [&str; 10] = [
-    "abi",
-    "tools",
-    "testing",
-    "embedding",
-    "host",
-    "runtime",
-    "authoring",
-    "options",
-    "interface",
-    "values",
-];
+const SDK_LAYERS: [&str; 9] =
+    ["abi", "tools", "testing", "typed_options", "host", "runtime", "authoring", "options", "interface"];
 
 /// The files of `cluster-sdk` that import from a higher layer, each with the file that it imports from.
 const SDK_EXCEPTIONS: [(&str, &str); 2] = [

@@ -30,7 +30,7 @@ use cluster_core::{
     Health, Membership, Now, Report, TopologyName, View,
     membership::{ConnectorId, ConnectorInput},
 };
-use cluster_sdk::{ExportKind, LocalNode, LocalReport, StopReason, host::InstanceStatus};
+use cluster_types::{ExportKind, LocalNode, LocalReport, StopReason, plugin::InstanceStatus};
 use futures_util::future::Either;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, info, warn};

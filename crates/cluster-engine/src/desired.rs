@@ -12,7 +12,7 @@ use std::{
 
 use cluster_core::{Address, NodeName, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
-use cluster_sdk::{LocalNode, Secret};
+use cluster_types::{LocalNode, Secret};
 
 pub use self::plugin::secrets_config;
 pub use self::{

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use cluster_sdk::SecretError;
+use cluster_types::SecretError;
 
 /// Why a node didn't start, or why the engine refused a new state.
 #[derive(Debug, thiserror::Error)]

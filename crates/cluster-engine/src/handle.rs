@@ -10,7 +10,7 @@ use cluster_core::{
     Endpoints, EventLog, Explanation, Forgotten, Instances, NodeName, NodeUpdate, SecretHolder, ServiceQuery,
     Snapshot, TopologyName, Unknown, UpdatedNode,
 };
-use cluster_sdk::Secret;
+use cluster_types::Secret;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 

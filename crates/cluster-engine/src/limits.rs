@@ -5,7 +5,7 @@
 use std::{num::NonZeroU16, time::Duration};
 
 use cluster_core::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE};
-use cluster_sdk::LocalNode;
+use cluster_types::LocalNode;
 
 /// Suggested fix for a [`role_like_tag`].
 pub const ROLE_HELP: &str =

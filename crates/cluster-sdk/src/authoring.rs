@@ -6,6 +6,7 @@ pub(crate) mod diagnosis;
 pub(crate) mod discover;
 pub(crate) mod error_reason;
 pub(crate) mod host_client;
+pub(crate) mod list_limit;
 pub(crate) mod parts;
 pub(crate) mod registry;
 pub(crate) mod strategy;

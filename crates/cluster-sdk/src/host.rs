@@ -1,28 +1,14 @@
 //! The API for hosts, which load plugins and run their strategies and connectors. Plugin authors don't need
-//! this module.
+//! this module, and it's exempt from the SDK's compatibility promise.
 
-mod callbacks;
-mod error;
-mod events;
-mod export;
-mod findings;
-mod handle;
-#[cfg(feature = "abi")]
 pub(crate) mod loading;
-mod logging;
-mod strategies;
 
-pub use self::{
-    callbacks::HostCallbacks,
-    error::{LoadError, NotRunning, PluginError},
-    events::{ConnectionChange, Exit, ExitKind, InstanceStatus, OperationOutcome},
-    export::{Export, InstanceArgs},
-    findings::Findings,
-    handle::{Instance, InstanceHandle, Linked, Plugin, PluginHandle, fallback_properties},
-    logging::LogRecord,
-    strategies::Strategies,
+pub use cluster_types::plugin::{
+    ConnectionChange, Exit, ExitKind, Export, Findings, HostCallbacks, Instance, InstanceArgs,
+    InstanceHandle, InstanceStatus, Linked, LoadError, LogRecord, NotRunning, OperationOutcome, Plugin,
+    PluginError, PluginHandle, Strategies, fallback_properties,
 };
-#[cfg(feature = "abi")]
+
 pub use crate::{
     host::loading::{
         answers::{decode_error, encode_error},

@@ -89,18 +89,16 @@
 //!
 //! # Features
 //!
-//! Only `abi` is on by default. Each one adds the module of the same name, except for `tls-lenient`.
+//! None is on by default. Each one adds the module of the same name, except for `tls-lenient`.
 //!
 //! | Feature | Adds |
 //! |---|---|
-//! | `abi` | everything that a plugin needs; without it, only the types that `libcluster` shares with plugins remain |
 //! | `http` | a client for JSON APIs that handles retries, pagination, limits, secrets and proxies |
 //! | `tls` | TLS options for a client of any protocol |
 //! | `tls-lenient` | `tls::LenientVerifier`, for protocols whose clients accept more certificates than rustls |
 //! | `process` | running commands with time and output limits |
 //! | `watch` | watching files for changes |
 //! | `testing` | `testing::TestHost`, which runs strategies and connectors in tests, optionally with a fake clock |
-//! | `host` | what `cluster-host` uses to load plugins; not covered by the SDK's compatibility promise |
 //!
 //! `http`, `tls` and `tls-lenient` enable rustls's ring provider, because a plugin file has to bring its own. If your
 //! crate is linked into a program, use `http-no-provider`, `tls-no-provider` and `tls-lenient-no-provider` to leave
@@ -110,30 +108,24 @@
 
 // Each part only uses those above it, which `tests/e2e/imports.rs` checks.
 
-// Plain values.
-mod values;
-
 // The binary interface.
-#[cfg(feature = "abi")]
 mod interface;
 
 // A plugin's options.
-#[cfg(feature = "abi")]
 mod options;
 
 // What authors implement and call.
-#[cfg(feature = "abi")]
 mod authoring;
 
 // What runs inside a plugin.
-#[cfg(feature = "abi")]
 mod runtime;
 
 // The host's side.
 pub mod host;
 
-// What programs pass to `libcluster`.
-mod embedding;
+// The builders with which programs configure our strategies.
+#[doc(hidden)]
+pub mod typed_options;
 
 // The test kit.
 #[cfg(feature = "testing")]
@@ -143,21 +135,21 @@ pub mod testing;
 mod tools;
 
 // The public names of the binary interface, on both of its sides.
-#[cfg(feature = "abi")]
 pub mod abi;
 
+pub use anyhow::{self, Error, Result};
 pub use cluster_types::{
-    Address, Allow, Backoff, Changes, Completeness, Host, HostError, NODE_ENTRIES_MAX, NameError,
-    NetworkError, Node, NodeError, NodeList, NodeName, Now, Reason, Report, View, is_missing_value,
+    Address, Allow, Backoff, Changes, Completeness, ConfigError, DiagnosisContext, ExportKind, Host,
+    HostError, LocalIdentity, LocalNode, LocalReport, NODE_ENTRIES_MAX, NameError, NetworkError, Node,
+    NodeError, NodeList, NodeName, NotTextError, Now, Operation, Reason, Report, ReportError,
+    SECRET_BYTES_MAX, Secret, SecretError, StopReason, StrategyProperties, View, decode_text,
+    is_missing_value, plugin::Configured, poll_delay, split_lines,
 };
+pub use schemars;
 pub use serde;
 pub use serde_json;
+pub use tokio;
 pub use tracing;
-#[cfg(feature = "abi")]
-pub use {
-    anyhow::{self, Error, Result},
-    schemars, tokio,
-};
 
 #[cfg(feature = "http-no-provider")]
 pub use self::tools::http;
@@ -167,13 +159,13 @@ pub use self::tools::process;
 pub use self::tools::tls;
 #[cfg(feature = "watch")]
 pub use self::tools::watch;
-#[cfg(feature = "abi")]
 pub use self::{
     authoring::{
         connector::{Connector, ConnectorContext, Outcome},
         context::{COUNTERS_MAX, Context},
-        diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext},
+        diagnosis::{CHECKS_MAX, Check, CheckResult},
         discover::Discover,
+        list_limit::ListLimit,
         parts::discover_parts,
         registry::Registry,
         strategy::Strategy,
@@ -189,28 +181,9 @@ pub use self::{
     },
     runtime::export::ExportDef,
 };
-// Used by our strategies' macros, and by the cluster simulation.
-pub use self::{
-    embedding::configured::Configured,
-    values::{
-        config_error::ConfigError,
-        export_kind::ExportKind,
-        jitter::poll_delay,
-        list_limit::ListLimit,
-        local::{LocalIdentity, LocalNode, LocalReport},
-        properties::StrategyProperties,
-        report_error::ReportError,
-        requests::{Operation, StopReason},
-        secret::{SECRET_BYTES_MAX, Secret, SecretError},
-        text::{NotTextError, decode_text, split_lines},
-    },
-};
-#[cfg(feature = "abi")]
+// Used by the cluster simulation.
 #[doc(hidden)]
-pub use self::{
-    embedding::typed_options,
-    runtime::registry::protocol::{Protocol as RegistryProtocol, StoreOperation},
-};
+pub use self::runtime::registry::protocol::{Protocol as RegistryProtocol, StoreOperation};
 
 /// Compiles and runs the examples in these pages.
 #[cfg(doctest)]

@@ -1,4 +1,5 @@
-//! What strategies and the programs that run them say to each other: nodes, their names and addresses, and lists of them.
+//! What strategies and the programs that run them say to each other: nodes and lists of them, secrets, errors in options,
+//! and the [requests and reports](plugin) of a running plugin.
 //!
 //! You don't need to depend on this crate. [`cluster-sdk`](https://docs.rs/cluster-sdk) and
 //! [`cluster-core`](https://docs.rs/cluster-core) re-export what their users need.
@@ -9,14 +10,27 @@ mod address;
 mod allow;
 mod attributes;
 mod backoff;
+mod builders;
 mod cleaning;
+mod config_error;
+mod diagnosis;
+mod export_kind;
 mod health;
 mod host;
+mod jitter;
 mod json;
+mod local;
 mod name;
 mod node;
 mod node_fields;
+pub mod plugin;
+mod properties;
 mod reason;
+mod report_error;
+mod requests;
+mod secret;
+mod suggestion;
+mod text;
 mod time;
 mod view;
 
@@ -29,15 +43,26 @@ pub use self::{
     },
     backoff::Backoff,
     cleaning::{Flaws, shorten_record},
+    config_error::ConfigError,
+    diagnosis::DiagnosisContext,
+    export_kind::ExportKind,
     health::Health,
     host::{Address, Host, HostError, is_missing_value},
+    jitter::poll_delay,
     json::{Rfc3339, Rfc3339Option},
+    local::{LocalIdentity, LocalNode, LocalReport},
     name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},
     node::{
         FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
         Readiness,
     },
+    properties::StrategyProperties,
     reason::{Reason, ReasonCode},
+    report_error::ReportError,
+    requests::{Operation, StopReason},
+    secret::{SECRET_BYTES_MAX, Secret, SecretError},
+    suggestion::{nearest, suggestion},
+    text::{NotTextError, decode_text, split_lines},
     time::Now,
     view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
 };

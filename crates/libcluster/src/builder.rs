@@ -11,7 +11,7 @@ use std::{
 
 use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
-use cluster_sdk::{Configured, Secret};
+use cluster_types::{Secret, plugin::Configured};
 use libcluster_engine::{
     DesiredNode, DesiredState, DetectorOptions, EngineBuilder, EventWriter, Sockets, StartError,
     limits::{PORT_DEFAULT, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},

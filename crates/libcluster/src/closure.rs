@@ -9,11 +9,11 @@ mod session;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use cluster_sdk::{
-    ConfigError, Configured, ExportKind, LocalNode, Operation, StopReason,
-    host::{
-        Exit, ExitKind, Export, HostCallbacks, Instance, InstanceArgs, InstanceHandle, NotRunning, Plugin,
-        PluginError,
+use cluster_types::{
+    ConfigError, ExportKind, LocalNode, Operation, StopReason,
+    plugin::{
+        Configured, Exit, ExitKind, Export, HostCallbacks, Instance, InstanceArgs, InstanceHandle,
+        NotRunning, Plugin, PluginError,
     },
 };
 use serde_json::Value;

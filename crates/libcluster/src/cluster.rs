@@ -7,7 +7,7 @@ use cluster_core::{
     NodeUpdate, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, ServiceQuery, Snapshot, Start, Subscription, Unknown,
 };
 use cluster_detector::ADVERTISE_ATTRIBUTE;
-use cluster_sdk::Secret;
+use cluster_types::Secret;
 use futures_util::{StreamExt as _, stream};
 use libcluster_engine::{Engine, StartError, Stop, UpdateError, clock::Timer, limits::SECRET_BYTES_MIN};
 use tracing::warn;

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use cluster_sdk::{Configured, ExportKind, host::Strategies};
+use cluster_types::{
+    ExportKind,
+    plugin::{Configured, Strategies},
+};
 use libcluster_engine::StartError;
 use serde::Deserialize;
 use serde_json::{Map, Value};

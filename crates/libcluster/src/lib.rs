@@ -19,7 +19,10 @@ pub use cluster_core::{
     MemberTopology, NameError, Node, NodeName, NodeUpdate, Preference, QueryError, Reason, ReasonCode,
     ResyncReason, ServiceQuery, Snapshot, Start, Subscription, TopologyName, TopologyStatus, Unknown,
 };
-pub use cluster_sdk::{Configured, Secret, SecretError, host::Strategies};
+pub use cluster_types::{
+    Secret, SecretError,
+    plugin::{Configured, Strategies},
+};
 
 pub use self::{
     builder::ClusterBuilder,

@@ -3,7 +3,10 @@
 use std::{error::Error, fmt, time::Duration};
 
 use cluster_core::TopologyName;
-use cluster_sdk::{Configured, ExportKind, LocalNode, Secret, host::PluginError};
+use cluster_types::{
+    ExportKind, LocalNode, Secret,
+    plugin::{Configured, PluginError},
+};
 use libcluster_engine::{
     ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin,
     SeedSource, inherit_secret, limits::split_seeds, secrets_config,

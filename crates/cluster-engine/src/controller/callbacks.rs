@@ -9,9 +9,9 @@ use cluster_core::{
     NodeName, Reason, Report, TopologyName,
     membership::{ConnectorInput, OperationId, Outcome},
 };
-use cluster_sdk::{
+use cluster_types::{
     LocalReport, ReportError,
-    host::{ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome},
+    plugin::{ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome},
 };
 use parking_lot::Mutex;
 

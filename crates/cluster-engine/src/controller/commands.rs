@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, UpdatedNode};
-use cluster_sdk::Secret;
+use cluster_types::Secret;
 use tokio::sync::oneshot;
 
 use super::{Controller, failure_detector::FailureDetector, local_node::UpdateError};

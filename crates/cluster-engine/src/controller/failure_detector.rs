@@ -30,7 +30,7 @@ use cluster_detector::{
     Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, QueuedDatagrams,
     Sessions, Version,
 };
-use cluster_sdk::SecretError;
+use cluster_types::SecretError;
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};

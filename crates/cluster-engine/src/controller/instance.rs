@@ -9,9 +9,9 @@ use std::{
 };
 
 use cluster_core::{Health, Reason, TopologyName};
-use cluster_sdk::{
+use cluster_types::{
     StopReason,
-    host::{InstanceArgs, InstanceHandle},
+    plugin::{InstanceArgs, InstanceHandle},
 };
 use tracing::{level_filters::LevelFilter, warn};
 

@@ -20,7 +20,7 @@ use cluster_core::{
     membership::{ConnectorId, LocalState},
 };
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
-use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
+use cluster_types::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
 use crate::{

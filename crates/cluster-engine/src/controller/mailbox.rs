@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cluster_core::{Completeness, Health, Report, TopologyName, membership::ConnectorInput};
-use cluster_sdk::{LocalReport, ReportError, host::InstanceStatus};
+use cluster_types::{LocalReport, ReportError, plugin::InstanceStatus};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

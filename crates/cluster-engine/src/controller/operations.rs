@@ -7,7 +7,7 @@ use cluster_core::{
     MemberState, NodeName, Reason,
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome, TestedHosts},
 };
-use cluster_sdk::Operation;
+use cluster_types::Operation;
 use futures_util::future::Either;
 use tracing::{info, warn};
 

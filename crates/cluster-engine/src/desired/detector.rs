@@ -10,7 +10,7 @@ use std::{
 
 use cluster_core::{NodeName, Reason};
 use cluster_detector::ConnectionTest;
-use cluster_sdk::{Secret, SecretError};
+use cluster_types::{Secret, SecretError};
 use futures_util::future::BoxFuture;
 
 use crate::{

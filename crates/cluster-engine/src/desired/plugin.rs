@@ -3,9 +3,9 @@
 use std::fmt;
 
 use cluster_core::Isolation;
-use cluster_sdk::{
+use cluster_types::{
     ExportKind, Secret,
-    host::{Export, PluginHandle},
+    plugin::{Export, PluginHandle},
 };
 use serde_json::{Map, Value};
 

@@ -7,7 +7,7 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
-use cluster_sdk::StrategyProperties;
+use cluster_types::StrategyProperties;
 use serde_json::Value;
 
 use super::ResolvedPlugin;

@@ -68,19 +68,18 @@ fn the_start_context_keeps_its_keys() {
 
 #[test]
 fn the_local_node_keeps_its_keys() {
-    let local = LocalNode {
-        cluster: "shop".to_owned(),
-        name: "a@h".parse().ok(),
-        incarnation: 7,
-        addresses: vec!["h:1".to_owned()],
-        attributes: [("zone".to_owned(), "eu".to_owned())].into(),
-        present: false,
-        leaving: true,
-        failure: Some("no disk".to_owned()),
-        monitored: true,
-        detector_port: Some(45_893),
-        interface: None,
-    };
+    let local = LocalNode::default()
+        .with_cluster("shop".to_owned())
+        .with_name("a@h".parse().ok())
+        .with_incarnation(7)
+        .with_addresses(vec!["h:1".to_owned()])
+        .with_attributes([("zone".to_owned(), "eu".to_owned())].into())
+        .with_present(false)
+        .with_leaving(true)
+        .with_failure(Some("no disk".to_owned()))
+        .with_monitored(true)
+        .with_detector_port(Some(45_893))
+        .with_interface(None);
     check("local_node", &local);
 }
 
@@ -125,19 +124,16 @@ fn a_description_keeps_its_keys() {
     let written = describe_all(&[ExportDef::strategy::<Sample>(), ExportDef::connector::<Sample>()]);
     assert_contains(&written, &sample("description"));
 
-    let export = |kind| Export {
-        kind,
-        name: "sample".to_owned(),
-        description: "Has no options.".to_owned(),
-        schema: serde_json::json!({ "type": "object" }),
-        diagnoses: true,
-        announces_local_node: kind == ExportKind::Strategy,
-        connections_persist: kind == ExportKind::Connector,
-        uses_addresses: kind == ExportKind::Connector,
-        tracks_local_node: kind == ExportKind::Connector,
-        disconnects_dead_nodes: false,
-        keeps_unreachable: false,
-        uses_attributes: Vec::new(),
+    let export = |kind| {
+        let mut export = Export::new(kind, "sample");
+        export.description = "Has no options.".to_owned();
+        export.schema = serde_json::json!({ "type": "object" });
+        export.diagnoses = true;
+        export.announces_local_node = kind == ExportKind::Strategy;
+        export.connections_persist = kind == ExportKind::Connector;
+        export.uses_addresses = kind == ExportKind::Connector;
+        export.tracks_local_node = kind == ExportKind::Connector;
+        export
     };
     check("description", &[export(ExportKind::Strategy), export(ExportKind::Connector)]);
 }
@@ -160,8 +156,8 @@ fn a_diagnosis_keeps_its_keys() {
 
 #[test]
 fn a_report_about_the_local_node_keeps_its_keys() {
-    let identity =
-        LocalIdentity { name: "a@h".parse().unwrap(), incarnation: 7, outlives_host: true, is_frozen: true };
+    let mut identity = LocalIdentity::new("a@h".parse().unwrap(), 7).outliving_host();
+    identity.is_frozen = true;
     let reason = Reason::new("it has ended").with_help("start it");
 
     for (name, report) in [("local_up", LocalReport::Up(identity)), ("local_down", LocalReport::Down(reason))]

@@ -9,18 +9,13 @@ use std::{
 };
 
 use anyhow::Result;
+use cluster_types::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use cluster_types::{Node, NodeName, Reason};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{context::Context, diagnosis::Check, host_client::HostClient};
-use crate::{
-    options::config::ConfigError,
-    values::{
-        local::{LocalIdentity, LocalNode, LocalReport},
-        requests::StopReason,
-    },
-};
+use crate::options::config::ConfigError;
 
 /// Connects and disconnects nodes. The methods mirror libcluster's `connect`, `disconnect` and `list_nodes`.
 ///

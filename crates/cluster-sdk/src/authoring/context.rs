@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::{Error, Result};
 use cluster_types::{Changes, Completeness, Node, PARTS_MAX, Reason, Report, View};
+use cluster_types::{LocalNode, ReportError, StopReason};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
@@ -22,8 +23,8 @@ use super::{
     host_client::HostClient,
 };
 use crate::{
+    authoring::list_limit::ListLimit,
     interface::{mutex::lock, table::HealthCode},
-    values::{list_limit::ListLimit, local::LocalNode, report_error::ReportError, requests::StopReason},
 };
 
 /// The most counters that one instance can have. Any further ones are ignored.

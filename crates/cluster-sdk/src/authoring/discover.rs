@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_types::View;
+use cluster_types::{ConfigError, LocalNode, StrategyProperties};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{context::Context, diagnosis::Check};
-use crate::values::{config_error::ConfigError, local::LocalNode, properties::StrategyProperties};
 
 /// A strategy that polls its source. The implementing type holds any state between lookups, such as a client.
 ///

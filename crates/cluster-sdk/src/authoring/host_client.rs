@@ -14,17 +14,15 @@ use std::{
 };
 
 use cluster_types::{Completeness, Node, NodeList, NodeName, Reason, Report, shorten_record};
+use cluster_types::{LocalReport, ReportError};
 
-use crate::{
-    interface::{
-        encoding::{decode_report_result, encode_local_report},
-        mutex::lock,
-        table::{
-            Bytes, CHUNK_BYTES_MAX, Code, CompletenessCode, ExitCode, Flag, HealthCode, HostCtx,
-            HostTable_Ref, LevelCode, OutcomeCode, RawReason, ReportCode, SectionCode, StartArgs, TTL_NONE,
-        },
+use crate::interface::{
+    encoding::{decode_report_result, encode_local_report},
+    mutex::lock,
+    table::{
+        Bytes, CHUNK_BYTES_MAX, Code, CompletenessCode, ExitCode, Flag, HealthCode, HostCtx, HostTable_Ref,
+        LevelCode, OutcomeCode, RawReason, ReportCode, SectionCode, StartArgs, TTL_NONE,
     },
-    values::{local::LocalReport, report_error::ReportError},
 };
 
 /// The bit in `gate` that forbids further calls. The other bits count the calls in flight.

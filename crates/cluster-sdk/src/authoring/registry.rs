@@ -4,14 +4,12 @@ use std::{future::Future, time::Duration};
 
 use anyhow::Result;
 use cluster_types::Node;
+use cluster_types::{LocalNode, StrategyProperties};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::diagnosis::Check;
-use crate::{
-    options::config::ConfigError,
-    values::{local::LocalNode, properties::StrategyProperties},
-};
+use crate::options::config::ConfigError;
 
 /// A strategy whose nodes find each other through a store: each writes its own entry and reads everyone else's.
 ///

@@ -1,14 +1,12 @@
 //! The trait for strategies that watch a source.
 
 use anyhow::Result;
+use cluster_types::{LocalNode, StrategyProperties};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{context::Context, diagnosis::Check};
-use crate::{
-    options::config::ConfigError,
-    values::{local::LocalNode, properties::StrategyProperties},
-};
+use crate::options::config::ConfigError;
 
 /// A strategy that reports nodes whenever it likes, for example by watching an API or listening on the network.
 ///

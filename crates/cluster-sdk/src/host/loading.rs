@@ -1,6 +1,4 @@
 //! The host's side of the ABI: checks a plugin's tables, calls through them, and decodes the calls that come back.
-//!
-//! The rest of [`host`](super) works without it, which is how `libcluster` runs closures as if they were plugins.
 
 pub(super) mod answers;
 mod c_table;

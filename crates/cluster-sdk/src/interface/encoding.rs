@@ -1,14 +1,10 @@
 //! How the values that have no code or JSON form of their own cross the ABI.
 
+use cluster_types::{ExportKind, LocalIdentity, LocalReport, ReportError};
 use cluster_types::{NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
 use super::table::{Code, ExportCode};
-use crate::values::{
-    export_kind::ExportKind,
-    local::{LocalIdentity, LocalReport},
-    report_error::ReportError,
-};
 
 /// The JSON form of a [`LocalReport`].
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -36,19 +32,22 @@ pub(crate) fn encode_export_kind(kind: ExportKind) -> ExportCode {
 
 pub(crate) fn encode_local_report(report: LocalReport) -> Vec<u8> {
     let message = match report {
-        LocalReport::Up(LocalIdentity { name, incarnation, outlives_host, is_frozen }) => LocalReportJson {
-            frozen: is_frozen,
-            up: true,
-            name: Some(name),
-            incarnation,
-            outlives_host,
-            ..LocalReportJson::default()
-        },
+        LocalReport::Up(LocalIdentity { name, incarnation, outlives_host, is_frozen, .. }) => {
+            LocalReportJson {
+                frozen: is_frozen,
+                up: true,
+                name: Some(name),
+                incarnation,
+                outlives_host,
+                ..LocalReportJson::default()
+            }
+        }
         LocalReport::Down(reason) => LocalReportJson {
             reason: reason.message().to_owned(),
             help: reason.help().map(str::to_owned),
             ..LocalReportJson::default()
         },
+        _ => LocalReportJson::default(),
     };
     serde_json::to_vec(&message).unwrap_or_default()
 }
@@ -58,7 +57,10 @@ pub(crate) fn decode_local_report(bytes: &[u8]) -> Option<LocalReport> {
     let LocalReportJson { up, name, incarnation, outlives_host, frozen, reason, help } =
         serde_json::from_slice(bytes).ok()?;
     if up {
-        Some(LocalReport::Up(LocalIdentity { name: name?, incarnation, outlives_host, is_frozen: frozen }))
+        let mut identity = LocalIdentity::new(name?, incarnation);
+        identity.outlives_host = outlives_host;
+        identity.is_frozen = frozen;
+        Some(LocalReport::Up(identity))
     } else {
         let reason = Reason::from(reason);
         Some(LocalReport::Down(match help {
@@ -74,7 +76,7 @@ pub(crate) fn encode_report_error(error: ReportError) -> Code {
         ReportError::TooLarge => Code::TOO_LARGE,
         ReportError::Malformed => Code::MALFORMED,
         ReportError::Stopping => Code::STOPPING,
-        ReportError::HostFailed => Code::PANICKED,
+        _ => Code::PANICKED,
     }
 }
 

@@ -1,6 +1,6 @@
 //! A plugin's handshake, which the host reads from the file before loading the library.
 
-pub use crate::values::export_kind::ExportKind;
+pub use cluster_types::ExportKind;
 
 /// The target triple that this crate was built for.
 pub const TARGET: &str = env!("CLUSTER_SDK_TARGET");

@@ -44,10 +44,7 @@ use self::{
     schema::Subschemas,
     serde_error::steps_of_error,
 };
-pub use crate::values::{
-    config_error::ConfigError,
-    suggestion::{nearest, suggestion},
-};
+pub use cluster_types::{ConfigError, nearest, suggestion};
 
 /// The most errors that [`parse`] returns. Only unknown keys can reach this limit.
 pub const ERRORS_MAX: usize = 32;

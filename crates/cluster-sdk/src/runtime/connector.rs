@@ -2,6 +2,7 @@
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
+use cluster_types::Operation;
 use cluster_types::Reason;
 use tokio::{
     sync::mpsc,
@@ -17,7 +18,6 @@ use crate::{
         error_reason::error_reason,
     },
     interface::{guard::guarded_future, table::OutcomeCode},
-    values::requests::Operation,
 };
 
 /// A request to a connector.
@@ -129,6 +129,7 @@ async fn perform<C: Connector>(
             Ok(None) => return (OutcomeCode::UNSUPPORTED, None),
             Err(err) => Outcome::Unreachable(error_reason(&err)),
         },
+        _ => return (OutcomeCode::UNSUPPORTED, None),
     };
     match outcome {
         Outcome::Done => (OutcomeCode::DONE, None),

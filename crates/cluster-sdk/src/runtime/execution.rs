@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Error;
+use cluster_types::DiagnosisContext;
 use serde_json::Value;
 use tokio::{
     sync::mpsc,
@@ -14,7 +15,6 @@ use super::{clock::Clock, connector::ConnectorRequest, diagnosis, export::Export
 use crate::{
     authoring::{
         context::{Context, SharedState},
-        diagnosis::DiagnosisContext,
         error_reason::error_reason,
     },
     interface::{

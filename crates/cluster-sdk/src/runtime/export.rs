@@ -3,6 +3,7 @@
 use std::{fmt, pin::Pin};
 
 use anyhow::anyhow;
+use cluster_types::{DiagnosisContext, LocalNode, StrategyProperties};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -15,18 +16,11 @@ use super::{
 };
 use crate::{
     authoring::{
-        connector::Connector,
-        context::Context,
-        diagnosis::{Check, DiagnosisContext},
-        discover::Discover,
-        error_reason::error_reason,
-        registry::Registry,
-        strategy::Strategy,
+        connector::Connector, context::Context, diagnosis::Check, discover::Discover,
+        error_reason::error_reason, registry::Registry, strategy::Strategy,
     },
-    interface::handshake::export_letter,
-    interface::handshake::{ExportKind, is_equal},
+    interface::handshake::{ExportKind, export_letter, is_equal},
     options::config::{self, ConfigError},
-    values::{local::LocalNode, properties::StrategyProperties},
 };
 
 /// A strategy or connector that a plugin exports. Created by [`export_plugin!`](crate::export_plugin) and

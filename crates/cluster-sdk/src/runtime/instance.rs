@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_types::{DiagnosisContext, LocalNode, Operation, StopReason};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -20,15 +21,10 @@ use super::{
 use crate::{
     authoring::{
         context::{SharedState, Stop},
-        diagnosis::DiagnosisContext,
         host_client::HostClient,
+        list_limit::ListLimit,
     },
     interface::{handshake::ExportKind, table::Code},
-    values::{
-        list_limit::ListLimit,
-        local::LocalNode,
-        requests::{Operation, StopReason},
-    },
 };
 
 /// The context for starting an instance, which crosses the ABI as JSON.

@@ -10,6 +10,7 @@
 use std::{marker::PhantomData, time::Duration};
 
 use abi_stable::prefix_type::WithMetadata;
+use cluster_types::{LocalNode, Operation, StopReason};
 use serde_json::Value;
 
 use super::{
@@ -25,10 +26,6 @@ use crate::{
             Bytes, Code, ExportCode, Instance, OperationCode, PluginTable, PluginTable_Ref, Sink, StartArgs,
             StopCode,
         },
-    },
-    values::{
-        local::LocalNode,
-        requests::{Operation, StopReason},
     },
 };
 

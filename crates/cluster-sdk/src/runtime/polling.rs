@@ -1,13 +1,13 @@
 //! Repeats the lookups of a strategy that implements [`Discover`].
 
 use anyhow::{Result, anyhow};
+use cluster_types::poll_delay;
 use cluster_types::{Backoff, NodeName, Reason, View};
 use tokio::time::{sleep, timeout};
 
 use crate::{
     authoring::{context::Context, discover::Discover, error_reason::error_reason},
     interface::table::HealthCode,
-    values::jitter::poll_delay,
 };
 
 /// Repeats the lookup indefinitely.

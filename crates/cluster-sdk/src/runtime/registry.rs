@@ -3,18 +3,16 @@
 use std::{future::Future, pin::Pin, time::Duration};
 
 use anyhow::Result;
+use cluster_types::{LocalNode, StopReason};
 use cluster_types::{Node, Reason, Report};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::protocol::{Protocol, StoreOperation};
-use crate::{
-    authoring::{
-        context::Context,
-        diagnosis::{Check, CheckResult},
-        error_reason::{error_reason, throttling},
-        registry::Registry,
-    },
-    values::{local::LocalNode, requests::StopReason},
+use crate::authoring::{
+    context::Context,
+    diagnosis::{Check, CheckResult},
+    error_reason::{error_reason, throttling},
+    registry::Registry,
 };
 
 pub(crate) mod protocol;

@@ -64,12 +64,10 @@ pub struct TestOptions {
 impl Default for TestOptions {
     /// Returns options with a topology named `test`, a local node named `test@127.0.0.1`, and every log level recorded.
     fn default() -> Self {
-        let local = LocalNode {
-            cluster: "test".to_owned(),
-            name: "test@127.0.0.1".parse().ok(),
-            incarnation: 1,
-            ..LocalNode::default()
-        };
+        let local = LocalNode::default()
+            .with_cluster("test".to_owned())
+            .with_name("test@127.0.0.1".parse().ok())
+            .with_incarnation(1);
         Self {
             topology: "test".to_owned(),
             local,
@@ -81,7 +79,7 @@ impl Default for TestOptions {
 }
 
 impl TestOptions {
-    crate::values::builders::builders! {
+    cluster_types::builders! {
         with_local(local: LocalNode),
         with_log_level(log_level: LevelFilter),
         with_members_max(members_max: usize),

@@ -9,8 +9,8 @@ use std::{
 
 use cluster_core::{Address, Backoff, Health, Node, NodeList, NodeName, Reason, Report, View};
 use cluster_detector::ADVERTISE_ATTRIBUTE;
-use cluster_sdk::{
-    host::{Findings, HostCallbacks, InstanceStatus},
+use cluster_types::{
+    plugin::{Findings, HostCallbacks, InstanceStatus},
     poll_delay,
 };
 use futures_util::{FutureExt as _, future::BoxFuture};

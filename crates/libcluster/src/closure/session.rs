@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, error::Error, pin::pin, sync::Arc, time::Duration};
 
 use cluster_core::{Node, NodeName, Reason, host_and_port};
-use cluster_sdk::host::{ConnectionChange, HostCallbacks, OperationOutcome};
+use cluster_types::plugin::{ConnectionChange, HostCallbacks, OperationOutcome};
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use tokio::{
     sync::{Notify, mpsc},

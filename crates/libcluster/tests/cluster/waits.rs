@@ -2,9 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_sdk::{
+use cluster_types::{
     ConfigError, ExportKind, LocalNode, Operation, StopReason,
-    host::{Export, HostCallbacks, Instance, InstanceArgs, InstanceHandle, NotRunning, Plugin, PluginError},
+    plugin::{
+        Export, HostCallbacks, Instance, InstanceArgs, InstanceHandle, NotRunning, Plugin, PluginError,
+    },
 };
 use libcluster::{Configured, Snapshot, Topology, Unknown};
 use serde_json::Value;

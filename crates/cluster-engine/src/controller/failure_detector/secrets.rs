@@ -8,7 +8,7 @@ use std::{
 
 use cluster_core::{Liveness, NodeName, Reason};
 use cluster_detector::Protocol;
-use cluster_sdk::SecretError;
+use cluster_types::SecretError;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 

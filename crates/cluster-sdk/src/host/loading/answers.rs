@@ -33,9 +33,9 @@ pub fn encode_error(error: &PluginError) -> (Code, Vec<u8>) {
             return (Code::INVALID, serde_json::to_vec(errors).unwrap_or_default());
         }
         PluginError::Unknown(text) => (Code::UNKNOWN, text),
-        PluginError::Panicked(text) | PluginError::Died(text) => (Code::PANICKED, text),
         PluginError::Exhausted(text) => (Code::EXHAUSTED, text),
         PluginError::Protocol { code, text } => (Code(*code), text),
+        other => return (Code::PANICKED, other.to_string().into_bytes()),
     };
     (code, text.clone().into_bytes())
 }

@@ -225,7 +225,8 @@ impl CallDecoder {
         };
         let counters = serde_json::from_slice(counters).unwrap_or_default();
         let (status, findings) = &mut *lock(&self.status);
-        *status = InstanceStatus { counters, ..InstanceStatus::new(health, reason.to_reason()) };
+        *status = InstanceStatus::new(health, reason.to_reason());
+        status.counters = counters;
         self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
     }
 
@@ -249,8 +250,7 @@ impl CallDecoder {
             return;
         };
         if self.is_current(generation) {
-            let change =
-                ConnectionChange { generation, node, up: up == Flag::YES, reason: reason.to_reason() };
+            let change = ConnectionChange::new(generation, node, up == Flag::YES, reason.to_reason());
             self.guarded((), |callbacks| callbacks.connection(change));
         }
     }

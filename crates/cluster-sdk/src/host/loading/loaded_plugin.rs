@@ -4,6 +4,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use cluster_types::{LocalNode, StrategyProperties};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -28,7 +29,6 @@ use crate::{
     runtime::{
         entry::PluginEntry, export::Plugin, instance::StartContext, plugin_functions::PluginFunctions,
     },
-    values::{local::LocalNode, properties::StrategyProperties},
 };
 
 /// A plugin whose function tables have been checked. None of its code has run yet.

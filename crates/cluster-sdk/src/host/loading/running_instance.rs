@@ -4,13 +4,11 @@
 
 use std::{fmt, sync::Arc, thread, time::Duration};
 
+use cluster_types::{LocalNode, Operation, StopReason};
+
 use crate::{
     host::{self, InstanceHandle, NotRunning, RawHostCalls},
     interface::table::{Bytes, Code, Instance, OperationCode, PluginTable_Ref, StopCode},
-    values::{
-        local::LocalNode,
-        requests::{Operation, StopReason},
-    },
 };
 
 /// How many times `drop` checks whether the instance's thread has exited.

@@ -1,6 +1,6 @@
 //! What a host asks of a running instance.
 
-use cluster_types::{Node, NodeList, NodeName};
+use crate::{Node, NodeList, NodeName};
 
 // The operations' codes in the ABI.
 const CONNECT: u32 = 1;

@@ -1,9 +1,7 @@
 //! Finds a strategy by its name, for a program whose config file chooses one.
 
-use cluster_types::Reason;
-
 use super::{Linked, PluginHandle};
-use crate::{ExportKind, values::suggestion::suggestion};
+use crate::{ExportKind, Reason, suggestion::suggestion};
 
 /// The strategies that a program can choose from.
 ///

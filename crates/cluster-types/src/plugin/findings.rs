@@ -4,9 +4,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_types::{Completeness, Flaws, Health, NodeName, PARTS_MAX, Reason, Report};
-
 use super::InstanceStatus;
+use crate::{Completeness, Flaws, Health, NodeName, PARTS_MAX, Reason, Report};
 
 /// How many conflicts, or parts with flaws, a reason lists.
 const SHOWN_MAX: usize = 3;

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use cluster_types::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
-use super::builders::builders;
+use crate::{Node, NodeName, Reason};
 
 /// The local node, which is the one that the daemon runs alongside.
 ///
@@ -59,7 +58,7 @@ pub struct LocalNode {
 }
 
 /// The local node's identity, as reported by a connector that sets
-/// [`TRACKS_LOCAL_NODE`](crate::Connector::TRACKS_LOCAL_NODE).
+/// `TRACKS_LOCAL_NODE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LocalIdentity {
@@ -139,7 +138,7 @@ impl Default for LocalNode {
 }
 
 impl LocalNode {
-    builders! {
+    crate::builders! {
         with_cluster(cluster: String),
         with_name(name: Option<NodeName>),
         with_incarnation(incarnation: u64),

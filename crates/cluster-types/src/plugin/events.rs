@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use cluster_types::{Health, NodeName, Reason};
+use crate::{Health, NodeName, Reason};
 
 /// The status of a strategy or connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct InstanceStatus {
     pub health: Health,
     /// The explanation for that health, with a suggested fix.
     pub reason: Option<Reason>,
-    /// Totals since the instance started, by name. See [`Context::count`](crate::Context::count).
+    /// Totals since the instance started, by name. See `Context::count` in the SDK.
     pub counters: BTreeMap<String, u64>,
     /// Whether the instance itself says that it has a problem. The health also covers what the host finds in its lists.
     pub is_failing: bool,

@@ -4,9 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
-#[cfg(feature = "abi")]
-use crate::DiagnosisContext;
-use crate::{ExportKind, LocalNode};
+use crate::{DiagnosisContext, ExportKind, LocalNode};
 
 /// Describes a strategy or connector that a plugin provides.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -69,9 +67,8 @@ pub struct InstanceArgs {
     pub members_max: Option<usize>,
     /// If set, the instance only runs a diagnosis, and neither connects nor reports. Requires [`Export::diagnoses`].
     ///
-    /// The instance exits with [`ExitKind::Finished`](crate::host::ExitKind::Finished), and the exit reason is a JSON
-    /// list of [`Check`](crate::Check)s.
-    #[cfg(feature = "abi")]
+    /// The instance exits with [`ExitKind::Finished`](super::ExitKind::Finished), and the exit reason is a JSON
+    /// list of the SDK's `Check`s.
     pub diagnose: Option<DiagnosisContext>,
 }
 
@@ -108,7 +105,6 @@ impl InstanceArgs {
             local: LocalNode::default(),
             log_level: LevelFilter::INFO,
             members_max: None,
-            #[cfg(feature = "abi")]
             diagnose: None,
         }
     }

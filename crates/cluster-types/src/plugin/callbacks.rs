@@ -1,9 +1,7 @@
 //! Callbacks that receive an instance's events in typed form.
 
-use cluster_types::{NodeName, Reason, Report};
-
 use super::{ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
-use crate::{LocalReport, ReportError};
+use crate::{LocalReport, NodeName, Reason, Report, ReportError};
 
 /// Receives an instance's events. The methods can run on any thread, and must return promptly and never
 /// wait for the instance.
@@ -70,7 +68,7 @@ pub trait HostCallbacks: Send + Sync {
     fn report(&self, report: Report) -> Result<(), ReportError>;
     /// Handles a status change.
     fn status(&self, status: InstanceStatus);
-    /// Handles the result of an operation. `op` is the ID passed to [`submit`](super::RunningInstance::submit).
+    /// Handles the result of an operation. `op` is the ID passed to [`submit`](super::Instance::submit).
     fn completed(&self, op: u64, outcome: OperationOutcome) {
         drop((op, outcome));
     }

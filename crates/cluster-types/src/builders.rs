@@ -1,6 +1,8 @@
 //! A macro for builder methods.
 
 /// Defines one `with_*` setter per field, for types that may gain more fields.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! builders {
     ($($method:ident($field:ident: $type:ty)),+ $(,)?) => {$(
         #[doc = concat!("Sets [`", stringify!($field), "`](Self#structfield.", stringify!($field), ").")]
@@ -11,4 +13,3 @@ macro_rules! builders {
         }
     )+};
 }
-pub(crate) use builders;

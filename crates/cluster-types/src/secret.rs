@@ -7,13 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_types::Reason;
-#[cfg(feature = "abi")]
+#[cfg(feature = "schemars")]
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 
 use super::text::decode_text;
+use crate::Reason;
 
 /// The maximum size of a secret, in bytes.
 pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
@@ -269,7 +269,7 @@ impl<'de> Deserialize<'de> for Secret {
     }
 }
 
-#[cfg(feature = "abi")]
+#[cfg(feature = "schemars")]
 impl JsonSchema for Secret {
     fn inline_schema() -> bool {
         true

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde_json::Value;
 
+use super::{Linked, LoadError, PluginHandle};
 use crate::ExportKind;
-use crate::host::{Linked, LoadError, PluginHandle};
 
 /// A strategy or connector together with its options, which a program passes to `libcluster`.
 ///

@@ -17,7 +17,9 @@ pub struct LogRecord<'a> {
     pub target: &'a str,
     /// The message, followed by its fields as `key=value`.
     pub message: &'a str,
-    pub(super) dispatch: &'a Dispatch,
+    /// The host's subscriber.
+    #[doc(hidden)]
+    pub dispatch: &'a Dispatch,
 }
 
 /// The target of the emitted events. Filters see the module that logged the line instead.
