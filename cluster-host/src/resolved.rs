@@ -8,7 +8,7 @@ use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-    DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy, SeedSource,
+    DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -206,11 +206,6 @@ fn desired_topology(
     strategy: Option<ResolvedPlugin>,
     has_detector: bool,
 ) -> DesiredTopology {
-    let seeds = match config.seed_list() {
-        seeds if !seeds.is_empty() => SeedSource::List(seeds),
-        _ if config.reports_seeds() => SeedSource::Strategy,
-        _ => SeedSource::None,
-    };
     // Giving up would stop the topology, although it's only waiting for its plugin.
     let restart =
         if is_unusable(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
@@ -225,7 +220,7 @@ fn desired_topology(
         prune: config.prune.policy(),
         missing_is_leaving: config.missing_is_leaving(),
         members_max: config.members_max,
-        ..DesiredTopology::new(strategy, &config.properties, seeds)
+        ..DesiredTopology::new(strategy, &config.properties, config.seeds.clone())
     }
 }
 
@@ -252,7 +247,7 @@ fn desired_connector(
 /// Returns a fingerprint of a topology's source. Hashing keeps any secrets in its config out of the state directory.
 fn fingerprint(topology: &TopologyConfig) -> String {
     let TopologyConfig { strategy, config, allow, .. } = topology;
-    let source = json!([strategy, config.to_value(), topology.reports_seeds(), allow]);
+    let source = json!([strategy, config.to_value(), topology.seeds.are_reported(), allow]);
     let digest = Sha256::new().chain_update(source.to_string());
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use libcluster_engine::limits::split_seeds;
+use libcluster_engine::split_seeds;
 use serde_json::Value;
 
 use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};

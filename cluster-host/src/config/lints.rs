@@ -52,7 +52,7 @@ fn warn_about_topology(config: &Config, topology: &TopologyConfig, warnings: &mu
         warnings.0.push(warning);
     }
 
-    if topology.has_seeds() && !topology.failure_detector {
+    if topology.seeds.are_used() && !topology.failure_detector {
         let message = "has no effect, because members that are learned from seeds are always watched";
         warnings.add_with_help("failure_detector", message, "remove it");
     }
@@ -188,7 +188,7 @@ fn warn_about_service(loaded: &LoadedConfig, warnings: &mut Problems) {
             );
         }
         if let Some(address) = node.loopback_address()
-            && (topology.has_remote_seed() || (is_peer_to_peer && !topology.is_loopback_only()))
+            && (topology.seeds.has_remote() || (is_peer_to_peer && !topology.is_loopback_only()))
         {
             let message =
                 format!("topology {name} announces {address} to other machines, which cannot reach it");
@@ -206,7 +206,7 @@ fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool 
     topology.properties.is_peer_to_peer
         && topology.strategy == other.strategy
         && topology.allow == other.allow
-        && !(topology.has_seeds() && other.has_seeds())
+        && !(topology.seeds.are_used() && other.seeds.are_used())
         && topology.config == other.config
 }
 

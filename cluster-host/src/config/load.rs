@@ -228,7 +228,7 @@ impl ConfigParser {
             config.ready.validate(tables, &mut self.errors);
         }
 
-        if !has_cluster && topologies.values().any(TopologyConfig::has_seeds) {
+        if !has_cluster && topologies.values().any(|it| it.seeds.are_used()) {
             let help = "write a name such as cluster = \"production\" at the top of the file, and another one in each \
                         environment, so that a wrong seed can't merge them; in Elixir, set `cluster: \"production\"`";
             self.errors.add_with_help("cluster", "is required with seeds", help);

@@ -5,9 +5,9 @@ use std::{iter, num::NonZeroUsize};
 use cluster_core::{Address, Allow, HostError, TopologyName};
 use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
-use libcluster_engine::{DesiredTopology, Identity, inherit_secret, limits::split_seeds};
+use libcluster_engine::{DesiredTopology, Identity, Seeds, inherit_secret, split_seeds};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
@@ -16,7 +16,6 @@ use super::{
     options::{Options, Prune},
     problems::Problems,
 };
-use crate::net::{host_and_port, is_loopback_host};
 
 /// Gossip's default port, where no failure detector listens.
 const GOSSIP_PORT: u16 = 45_892;
@@ -47,7 +46,7 @@ pub(crate) struct TopologyConfig {
     /// strategy whose nodes announce themselves. `true` treats any strategy's nodes as seeds instead. Needs
     /// `cluster`, the failure detector, and the same topology name on all daemons.
     #[serde(default)]
-    pub(crate) seeds: SeedsConfig,
+    pub(crate) seeds: Seeds,
     /// Accept only nodes whose host is an IP address in these networks, such as ["10.0.0.0/8"], and drop their
     /// other addresses. Default: all nodes.
     pub(crate) allow: Option<Vec<String>>,
@@ -64,22 +63,6 @@ pub(crate) struct TopologyConfig {
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
     #[serde(skip)]
     pub(crate) properties: StrategyProperties,
-}
-
-/// `seeds`: where a topology gets the addresses of the daemons that it joins through.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected `true`, or a list of addresses such as [\"10.0.0.5\"]")]
-pub(crate) enum SeedsConfig {
-    /// Whether the strategy's nodes are seeds rather than members.
-    FromStrategy(bool),
-    /// IP addresses or DNS names, each with an optional port.
-    List(Vec<String>),
-}
-
-impl Default for SeedsConfig {
-    fn default() -> Self {
-        Self::FromStrategy(false)
-    }
 }
 
 /// Returns the key of a topology's table: `topologies.NAME`.
@@ -114,32 +97,9 @@ impl TopologyConfig {
         file.or_else(|| self.properties.cookie_env.as_ref().map(Secret::env)).map(Secret::exact)
     }
 
-    /// Whether the members are learned from seeds.
-    pub(crate) fn has_seeds(&self) -> bool {
-        self.reports_seeds() || !self.seed_entries().is_empty()
-    }
-
-    /// Whether the strategy's nodes are seeds rather than members.
-    pub(crate) fn reports_seeds(&self) -> bool {
-        self.seeds == SeedsConfig::FromStrategy(true)
-    }
-
-    /// Returns the seeds that the config file lists.
-    pub(crate) fn seed_list(&self) -> Vec<String> {
-        self.seed_entries().iter().flat_map(|entry| split_seeds(entry)).collect()
-    }
-
-    /// Returns the list as it was written. An entry can hold several seeds.
-    fn seed_entries(&self) -> &[String] {
-        match &self.seeds {
-            SeedsConfig::List(seeds) => seeds,
-            SeedsConfig::FromStrategy(_) => &[],
-        }
-    }
-
     /// Whether a failure detector watches the members. Learned members have no other sign of life.
     pub(crate) fn is_watched(&self) -> bool {
-        self.failure_detector || self.has_seeds()
+        self.failure_detector || self.seeds.are_used()
     }
 
     /// Returns the accepted networks. [`TopologyConfig::validate`] has already refused invalid ones.
@@ -149,27 +109,22 @@ impl TopologyConfig {
 
     /// Whether the topology stays on this machine.
     pub(crate) fn is_loopback_only(&self) -> bool {
-        self.properties.is_loopback_only && !self.has_remote_seed()
-    }
-
-    /// Whether the list of seeds has any address other than loopback.
-    pub(super) fn has_remote_seed(&self) -> bool {
-        self.seed_list().iter().any(|seed| !is_loopback_host(host_and_port(seed).0))
+        self.properties.is_loopback_only && !self.seeds.has_remote()
     }
 
     /// Adds the errors that the types don't rule out, with keys relative to the topology.
     pub(super) fn validate(&self, has_detector: bool, errors: &mut Problems) {
         if self.strategy.is_none()
-            && (self.seed_entries().is_empty() || self.config != PluginConfig::default())
+            && (self.seeds.entries().is_empty() || self.config != PluginConfig::default())
         {
             let help = "name a strategy, or write just a list of seeds, such as seeds = [\"10.0.0.5\"]";
             errors.add_with_help("strategy", "missing", help);
         }
-        if self.has_seeds() && !has_detector {
+        if self.seeds.are_used() && !has_detector {
             let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
             errors.add_with_help("seeds", "seeds need the failure detector", help);
         }
-        let entries = self.seed_entries().iter().enumerate();
+        let entries = self.seeds.entries().iter().enumerate();
         for (index, seed) in entries.flat_map(|(index, entry)| iter::repeat(index).zip(split_seeds(entry))) {
             let help = match Address::try_new(&seed) {
                 Ok(address) if address.port != Some(GOSSIP_PORT) => continue,
@@ -192,7 +147,7 @@ impl TopologyConfig {
         let message =
             format!("a list can't be combined with {}, which only lists nodes", self.strategy_name());
         let help = "write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`";
-        (!self.seed_entries().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
+        (!self.seeds.entries().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
     }
 
     /// Passes the cluster secret on to a strategy that needs it.

@@ -11,7 +11,7 @@ use cluster_core::{Completeness, EventLog, NodeName, Snapshot, TopologyName};
 use cluster_loader::{Discovered, DryRun};
 use cluster_sdk::LocalNode;
 use futures_util::future::join_all;
-use libcluster_engine::{ResolvedPlugin, SeedSource};
+use libcluster_engine::ResolvedPlugin;
 
 use super::diff::ConfigDiff;
 use crate::resolved::ResolvedConfig;
@@ -39,7 +39,7 @@ pub(crate) async fn dry_run(
         let Some(strategy) = &topology.strategy else { return (name.clone(), unknown) };
         let preview = match discover(name, strategy, resolved.config.local_node(0)).await {
             // Seeds aren't members, and changing them removes none.
-            Ok(_) if topology.seeds == SeedSource::Strategy => unknown,
+            Ok(_) if topology.seeds.are_reported() => unknown,
             Ok(mut discovered) => {
                 discovered.nodes.retain(|name, _| allow.contains(name.host()));
                 compare(&before, discovered, local)

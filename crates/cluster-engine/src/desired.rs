@@ -2,6 +2,7 @@
 
 mod detector;
 mod plugin;
+mod seeds;
 mod topology;
 
 use std::{
@@ -18,7 +19,8 @@ pub use self::plugin::secrets_config;
 pub use self::{
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
     plugin::{ResolvedPlugin, inherit_secret},
-    topology::{ConnectionLifetime, DesiredConnector, DesiredTopology, SeedSource},
+    seeds::{Seeds, split_seeds},
+    topology::{ConnectionLifetime, DesiredConnector, DesiredTopology},
 };
 use crate::{
     check::HealthCheck,

@@ -49,8 +49,8 @@ pub use self::{
     demand::Demand,
     desired::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-        DisconnectAfter, ErlangNode, ResolvedPlugin, SeedSource, Sources, TopologyChange, inherit_secret,
-        secrets_config,
+        DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, TopologyChange, inherit_secret,
+        secrets_config, split_seeds,
     },
     endpoints::{EndpointUpdate, current_endpoints},
     error::StartError,

@@ -45,14 +45,6 @@ pub fn is_service_name(name: &str) -> bool {
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
 }
 
-/// Splits an entry of a list of seeds at commas and white space, so that one variable can hold them all.
-pub fn split_seeds(entry: &str) -> Vec<String> {
-    let seeds = entry.split(|it: char| it == ',' || it.is_whitespace()).filter(|seed| !seed.is_empty());
-    let seeds = Vec::from_iter(seeds.map(str::to_owned));
-    // A variable that is empty by mistake must not pass for a list without seeds.
-    if seeds.is_empty() { vec![entry.to_owned()] } else { seeds }
-}
-
 /// Returns why an attribute is invalid, if it is.
 pub fn attribute_error(key: &str, value: &str) -> Option<String> {
     if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {

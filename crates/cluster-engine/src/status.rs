@@ -9,7 +9,12 @@ use std::{
 use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
 use parking_lot::Mutex;
 
-use crate::{check::HealthCheck, clock, desired::ResolvedPlugin, fitness::Fitness};
+use crate::{
+    check::HealthCheck,
+    clock,
+    desired::{DesiredTopology, ResolvedPlugin},
+    fitness::Fitness,
+};
 
 /// The maximum number of counters per topology.
 const COUNTERS_MAX: usize = 128;
@@ -52,6 +57,20 @@ pub struct TopologyStats {
     pub errors: DiscoveryErrors,
     /// The health that the strategy last reported.
     pub(crate) reported: Option<(Health, Option<Reason>)>,
+}
+
+impl TopologyStats {
+    /// Returns a topology's initial statistics, without its connector.
+    pub(crate) fn of(topology: &DesiredTopology) -> Self {
+        let plugin = topology.strategy.as_ref();
+        Self {
+            strategy: plugin.map_or("seeds", |it| &it.name).to_owned(),
+            plugin: plugin.and_then(|it| it.source.clone()),
+            plugin_version: plugin.and_then(|it| it.version.clone()),
+            isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
+            ..Self::default()
+        }
+    }
 }
 
 impl SharedStatus {

@@ -6,7 +6,7 @@ use cluster_types::{
     ExportKind,
     plugin::{Configured, Strategies},
 };
-use libcluster_engine::StartError;
+use libcluster_engine::{Seeds, StartError};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -34,14 +34,6 @@ pub struct TopologyConfig {
     config: Map<String, Value>,
     seeds: Option<Seeds>,
     failure_detector: Option<bool>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-#[serde(untagged, expecting = "expected `false`, `true`, or a list of addresses such as [\"10.0.0.5\"]")]
-enum Seeds {
-    /// Whether the strategy's nodes are seeds rather than members.
-    FromStrategy(bool),
-    List(Vec<String>),
 }
 
 impl TopologyConfig {

@@ -8,8 +8,8 @@ use cluster_types::{
     plugin::{Configured, PluginError},
 };
 use libcluster_engine::{
-    ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin,
-    SeedSource, inherit_secret, limits::split_seeds, secrets_config,
+    ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin, Seeds,
+    inherit_secret, secrets_config, split_seeds,
 };
 use tracing::warn;
 
@@ -192,17 +192,15 @@ impl Topology {
         let offer = strategy.as_ref().and_then(|strategy| strategy.offer.as_ref());
         let announces = offer.is_some_and(|offer| offer.announces_local_node);
         let is_complete_list = self.is_complete_list.unwrap_or(announces || self.is_unwatched);
-        let seeds = if !self.seeds.is_empty() {
-            SeedSource::List(self.seeds)
-        } else if is_complete_list {
-            SeedSource::None
+        let seeds = if self.seeds.is_empty() {
+            Seeds::FromStrategy(!is_complete_list)
         } else {
-            SeedSource::Strategy
+            Seeds::List(self.seeds)
         };
 
         let topology = DesiredTopology {
             uses_failure_detector: !self.is_unwatched,
-            expects_answers: seeds == SeedSource::None && !announces && !self.is_unwatched,
+            expects_answers: !seeds.are_used() && !announces && !self.is_unwatched,
             ..DesiredTopology::new(strategy, &properties, seeds)
         };
         desired.topologies.insert(name, topology);

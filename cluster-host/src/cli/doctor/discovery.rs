@@ -68,7 +68,7 @@ impl Discovery<'_> {
             return Check::warn(NAME, format!("{nodes}; {reason}"), self.fix(reason));
         }
 
-        if topology.has_seeds() {
+        if topology.seeds.are_used() {
             return Check::pass(NAME, nodes);
         }
         if is_alone {

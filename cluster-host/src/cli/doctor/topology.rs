@@ -69,15 +69,15 @@ impl TopologyCheck<'_> {
             None => Nodes::new(),
         };
 
-        let mut seeds = topology.seed_list();
-        if topology.reports_seeds() {
+        let mut seeds = topology.seeds.list();
+        if topology.seeds.are_reported() {
             // Seeds aren't members, and their names may be made up.
             seeds.extend(std::mem::take(&mut nodes).values().flat_map(seed_addresses).map(str::to_owned));
         }
         match &self.args.node {
             None => check_seeds(&self.loaded.config, &seeds, &mut self.report).await,
             // No source can say whether it should be here, so ask the node itself.
-            Some(node) if topology.has_seeds() && !self.daemon.has_member(node) => {
+            Some(node) if topology.seeds.are_used() && !self.daemon.has_member(node) => {
                 check_stranger(&self.loaded.config, node, &mut self.report).await;
             }
             Some(_) => {}
@@ -192,7 +192,7 @@ impl TopologyCheck<'_> {
         let nodes = result.discovered.map(|view| view.nodes).unwrap_or_default();
         if let Some(node) = &self.args.node
             && own != Some(node)
-            && !self.topology.has_seeds()
+            && !self.topology.seeds.are_used()
         {
             if nodes.contains_key(node) {
                 let check = Check::pass("discovery", format!("{strategy} finds it"));

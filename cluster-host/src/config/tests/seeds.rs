@@ -125,7 +125,7 @@ fn warns_that_learned_members_are_always_watched() {
 fn one_entry_can_hold_several_seeds() {
     let config =
         parse(&format!("{HEAD}seeds = ['10.0.0.2,10.0.0.3, seed.example:7000', \"a b\\n\"]")).unwrap();
-    let seeds = config.config.topologies.values().next().unwrap().seed_list();
+    let seeds = config.config.topologies.values().next().unwrap().seeds.list();
     assert_eq!(seeds, ["10.0.0.2", "10.0.0.3", "seed.example:7000", "a", "b"]);
 }
 

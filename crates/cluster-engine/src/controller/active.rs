@@ -46,7 +46,7 @@ impl ActiveState {
     /// node to announce, and the seeds tell it about the members.
     pub(super) fn is_strategy_optional(&self, name: &TopologyName) -> bool {
         self.desired.node.is_none()
-            && self.desired.topologies.get(name).is_some_and(|it| !it.seed_list().is_empty())
+            && self.desired.topologies.get(name).is_some_and(|it| !it.seeds.list().is_empty())
     }
 
     /// Gives each desired connector an ID, and records that these are now the wanted ones.

@@ -24,6 +24,7 @@ use crate::{
     error::StartError,
     restart::RestartPolicy,
     roles::RoleChecker,
+    status::TopologyStats,
 };
 
 /// How long a removed topology keeps its members while it waits for the added ones to report.
@@ -179,7 +180,7 @@ impl Controller {
             }
         }
 
-        self.ctx.status.add(name.clone(), desired.stats());
+        self.ctx.status.add(name.clone(), TopologyStats::of(desired));
         match (InstanceSpec::of_strategy(name, desired), self.instances.get_mut(&id)) {
             (Some(spec), Some(instance)) => {
                 instance.replace(spec, desired.restart, now.instant);

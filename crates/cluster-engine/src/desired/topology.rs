@@ -3,15 +3,15 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use cluster_core::{
-    Address, Allow, Backoff, TopologyName, host_and_port, is_loopback_host,
+    Address, Allow, Backoff, TopologyName,
     membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
 use cluster_types::StrategyProperties;
 use serde_json::Value;
 
-use super::ResolvedPlugin;
-use crate::{identity::Identity, restart::RestartPolicy, status::TopologyStats};
+use super::{ResolvedPlugin, Seeds};
+use crate::{identity::Identity, restart::RestartPolicy};
 
 /// A named group of nodes, and how they are found.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub struct DesiredTopology {
     /// The strategy, or `None` if the topology has only a list of seeds.
     pub strategy: Option<ResolvedPlugin>,
     /// Where the seeds come from.
-    pub seeds: SeedSource,
+    pub seeds: Seeds,
     /// Identifies the source of the members. When it changes, the strategy restarts, and its first answer replaces the
     /// members. It's saved with them, so it must not reveal a secret.
     pub fingerprint: String,
@@ -44,17 +44,6 @@ pub struct DesiredTopology {
     pub parts_may_be_empty: bool,
     /// How many nodes the strategy may report.
     pub members_max: NonZeroUsize,
-}
-
-/// Where a topology gets the addresses of the nodes that it joins through.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SeedSource {
-    /// There are no seeds, and the strategy's nodes are the members.
-    None,
-    /// The strategy's nodes are seeds rather than members.
-    Strategy,
-    /// IP addresses or DNS names, each with an optional port.
-    List(Vec<String>),
 }
 
 /// A connector, which several topologies can share.
@@ -111,44 +100,27 @@ impl DesiredTopology {
     pub const MEMBERS_MAX_DEFAULT: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
 
     /// Returns a watched topology with the defaults, and with what follows from its strategy's properties.
-    pub fn new(strategy: Option<ResolvedPlugin>, properties: &StrategyProperties, seeds: SeedSource) -> Self {
-        let is_remote = |seed: &String| !is_loopback_host(host_and_port(seed).0);
-        let has_remote_seed = matches!(&seeds, SeedSource::List(seeds) if seeds.iter().any(is_remote));
+    pub fn new(strategy: Option<ResolvedPlugin>, properties: &StrategyProperties, seeds: Seeds) -> Self {
         Self {
             strategy,
-            seeds,
             fingerprint: String::new(),
             restart: RestartPolicy::ALWAYS,
             uses_failure_detector: true,
             expects_answers: false,
             is_peer_to_peer: properties.is_peer_to_peer,
-            is_loopback_only: properties.is_loopback_only && !has_remote_seed,
+            is_loopback_only: properties.is_loopback_only && !seeds.has_remote(),
             allow: Allow::default(),
             prune: PrunePolicy::default(),
             missing_is_leaving: properties.missing_is_leaving,
             parts_may_be_empty: properties.parts_may_be_empty,
             members_max: Self::MEMBERS_MAX_DEFAULT,
-        }
-    }
-
-    pub(crate) fn has_seeds(&self) -> bool {
-        self.seeds != SeedSource::None
-    }
-
-    pub(crate) fn reports_seeds(&self) -> bool {
-        self.seeds == SeedSource::Strategy
-    }
-
-    pub(crate) fn seed_list(&self) -> &[String] {
-        match &self.seeds {
-            SeedSource::List(seeds) => seeds,
-            SeedSource::None | SeedSource::Strategy => &[],
+            seeds,
         }
     }
 
     /// Whether the nodes announce themselves, through the strategy or through seeds.
     pub(crate) fn has_heartbeats(&self) -> bool {
-        self.has_seeds() || self.strategy_announces() == Some(true)
+        self.seeds.are_used() || self.strategy_announces() == Some(true)
     }
 
     fn strategy_announces(&self) -> Option<bool> {
@@ -157,7 +129,7 @@ impl DesiredTopology {
 
     /// Returns what is wrong with the topology, if anything is.
     pub(super) fn problem(&self, has_detector: bool) -> Option<String> {
-        let seeds = self.seed_list();
+        let seeds = self.seeds.list();
         if let Some(seed) = seeds.iter().find(|seed| Address::try_new(seed).is_err()) {
             return Some(format!(
                 "the seed {seed:?} is not a node's address; use a host name or an IP address, with an optional port"
@@ -166,7 +138,7 @@ impl DesiredTopology {
 
         let problem = if self.strategy.is_none() && seeds.is_empty() {
             "it needs a strategy or a list of seeds"
-        } else if self.has_seeds() && !self.uses_failure_detector {
+        } else if self.seeds.are_used() && !self.uses_failure_detector {
             "seeds need the failure detector, so don't turn it off"
         } else if self.uses_failure_detector && !has_detector {
             "it uses the failure detector, but there is none"
@@ -181,8 +153,8 @@ impl DesiredTopology {
     /// Returns the topology as the failure detector's discovery needs it.
     pub(crate) fn discovery(&self) -> DiscoveryOptions {
         DiscoveryOptions {
-            has_seeds: self.has_seeds(),
-            learns: self.has_seeds() || (self.is_peer_to_peer && self.uses_failure_detector),
+            has_seeds: self.seeds.are_used(),
+            learns: self.seeds.are_used() || (self.is_peer_to_peer && self.uses_failure_detector),
             is_loopback_only: self.is_loopback_only,
             allow: self.allow.clone(),
         }
@@ -194,25 +166,13 @@ impl DesiredTopology {
             name: name.clone(),
             connector,
             has_heartbeats: self.has_heartbeats(),
-            has_seeds: self.has_seeds(),
+            has_seeds: self.seeds.are_used(),
             expects_answers: self.expects_answers,
             allow: self.allow.clone(),
             uses_failure_detector: self.uses_failure_detector,
             prune: self.prune,
             parts_may_be_empty: self.parts_may_be_empty,
             members_max: self.members_max.get(),
-        }
-    }
-
-    /// Returns the initial statistics, without the connector.
-    pub(crate) fn stats(&self) -> TopologyStats {
-        let plugin = self.strategy.as_ref();
-        TopologyStats {
-            strategy: plugin.map_or("seeds", |it| &it.name).to_owned(),
-            plugin: plugin.and_then(|it| it.source.clone()),
-            plugin_version: plugin.and_then(|it| it.version.clone()),
-            isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
-            ..TopologyStats::default()
         }
     }
 }

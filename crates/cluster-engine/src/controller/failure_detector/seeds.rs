@@ -44,9 +44,9 @@ impl Seeds {
     /// Replaces the topologies. A strategy that keeps running won't repeat its nodes, so they stay.
     pub(super) fn configure(&mut self, topologies: &BTreeMap<TopologyName, DesiredTopology>) {
         let mut previous = std::mem::take(&mut self.topologies);
-        for (name, config) in topologies.iter().filter(|(_, config)| config.has_seeds()) {
+        for (name, config) in topologies.iter().filter(|(_, config)| config.seeds.are_used()) {
             let is_same = |old: &DesiredTopology| match (&old.strategy, &config.strategy) {
-                (Some(old), Some(new)) => config.reports_seeds() && old.has_same_options(new),
+                (Some(old), Some(new)) => config.seeds.are_reported() && old.has_same_options(new),
                 _ => false,
             };
             let reported = previous.remove(name).filter(|it| is_same(&it.config)).and_then(|it| it.reported);
@@ -56,7 +56,8 @@ impl Seeds {
 
     /// If a topology's nodes are seeds rather than members, takes them out of the report and returns `true`.
     pub(super) fn take_nodes(&mut self, topology: &TopologyName, report: &mut Report) -> bool {
-        let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.reports_seeds()) else {
+        let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.seeds.are_reported())
+        else {
             return false;
         };
 
@@ -145,7 +146,8 @@ impl Source {
 
     /// Returns the seeds, each with whether any node at its address is ready.
     fn names(&self) -> BTreeMap<NodeName, bool> {
-        let mut addresses = Vec::from_iter(self.config.seed_list().iter().map(|seed| (seed.as_str(), true)));
+        let listed = self.config.seeds.list();
+        let mut addresses = Vec::from_iter(listed.iter().map(|seed| (seed.as_str(), true)));
         for node in self.reported.iter().flat_map(BTreeMap::values) {
             addresses.extend(seed_addresses(node).into_iter().map(|address| (address, node.is_ready())));
         }
