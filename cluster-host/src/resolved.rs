@@ -3,23 +3,20 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
-use cluster_loader::{MissingPlugin, PluginHandle, PluginRegistry, Source, connectors::stdio};
+use cluster_loader::{CONNECTOR_DEFAULT, PluginRegistry, connectors::stdio};
 use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-    DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy,
+    DisconnectAfter, ErlangNode, ResolvedPlugin, RestartPolicy, Sources, Surroundings,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     check::{ApplicationCheck, Role},
-    config::{
-        Config, DiagnosticOrigin, FailureDetectorConfig, NodeConfig, PluginProblem, PluginRef, Severity,
-        TopologyConfig,
-    },
-    text::prefixed,
+    config::{Config, FailureDetectorConfig, NodeConfig, PluginRef, Severity, TopologyConfig},
+    text::with_help,
 };
 
 /// The configuration names a strategy or connector that doesn't exist, or gives one of ours wrong options.
@@ -45,7 +42,7 @@ pub(crate) struct ResolvedConfig {
 /// Finds the plugins that a configuration needs.
 struct Resolver<'a> {
     registry: &'a PluginRegistry,
-    local: LocalNode,
+    surroundings: Surroundings,
     unusable: Vec<(TopologyName, Reason)>,
 }
 
@@ -57,18 +54,15 @@ impl ResolvedConfig {
     /// Finds and checks a configuration's plugins.
     pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, PluginError> {
         registry.apply_config(&config.plugins);
-        let mut resolver = Resolver { registry, local: config.local_node(0), unusable: Vec::new() };
+        let mut resolver = Resolver { registry, surroundings: config.surroundings(), unusable: Vec::new() };
         let mut topologies = BTreeMap::new();
         let mut connectors = Vec::<DesiredConnector>::new();
 
         for (name, topology) in &mut config.topologies {
             let strategy =
                 topology.strategy_plugin().map(|wanted| resolver.resolve(name, &wanted)).transpose()?;
-            if let Some(strategy) = &strategy
-                && (strategy.is_usable || strategy.offer.is_some())
-            {
-                topology.properties =
-                    strategy.handle.properties(&strategy.name, &strategy.config, &resolver.local);
+            if let Some(strategy) = &strategy {
+                topology.describe(strategy);
             }
             topologies.insert(
                 name.clone(),
@@ -90,7 +84,7 @@ impl ResolvedConfig {
             takes_erlang: config.is_parent_erlang.unwrap_or(has_own_connections)
                 || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
-            node: config.node.as_ref().map(|node| desired_node(node, &resolver.local)),
+            node: config.node.as_ref().map(|node| desired_node(node, &resolver.surroundings.local)),
             detector: config.failure_detector.as_ref().map(detector_options),
             topologies,
             connectors,
@@ -112,59 +106,37 @@ impl ResolvedConfig {
                 *config = TopologyConfig { connect: config.connect.clone(), ..old_config.clone() };
             }
         }
+        self.keep_sources(&running.desired.sources());
+    }
+
+    /// Keeps the earlier fingerprint wherever a strategy hasn't answered. Only it can say whether the cluster's secret
+    /// belongs to its source, and a wrong guess would replace the members.
+    pub(crate) fn keep_sources(&mut self, earlier: &Sources) {
+        for (name, topology) in &mut self.desired.topologies {
+            if topology.strategy.as_ref().is_some_and(|strategy| !strategy.has_answered())
+                && let Some(fingerprint) = earlier.get(name)
+            {
+                topology.fingerprint.clone_from(fingerprint);
+            }
+        }
     }
 }
 
 impl Resolver<'_> {
-    /// Finds, opens and asks a plugin. One that is unusable only degrades its topology.
+    /// Finds, opens and asks a plugin. One that is unusable only degrades its topology, unless the daemon can't run with it.
     fn resolve(
         &mut self,
         topology: &TopologyName,
         wanted: &PluginRef<'_>,
     ) -> Result<ResolvedPlugin, PluginError> {
-        let (source, handle, problem) = match wanted.open(self.registry) {
-            // Even a plugin with a problem gets to start, so that it recovers if the cause goes away by itself.
-            Ok(plugin) => {
-                let problem = wanted.validate(&plugin, &self.local).err();
-                (Some(plugin.source), plugin.handle, problem)
+        let (plugin, problem) = wanted.resolve(self.registry, &self.surroundings);
+        if let Some(problem) = problem {
+            if problem.severity == Severity::Error {
+                return Err(PluginError { topology: topology.clone(), reason: problem.reason() });
             }
-            Err(problem) => {
-                let stand_in: PluginHandle = Arc::new(MissingPlugin(with_help(&problem.reason())));
-                (None, stand_in, Some(problem))
-            }
-        };
-        if let Some(problem) = &problem {
-            self.tolerate(topology, problem)?;
+            self.unusable.push((topology.clone(), problem.reason()));
         }
-
-        // The problem is part of the identity, so that the topology's reason follows it.
-        let code_id = source.and_then(|source| source.code_id().ok());
-        let code =
-            Identity::new((code_id, wanted.isolation.clone(), problem.as_ref().map(PluginProblem::reason)));
-
-        // If the plugin has hung or crashed, each further question would only delay the other topologies.
-        let has_answered = problem.as_ref().is_none_or(|problem| problem.origin != DiagnosticOrigin::Plugin);
-        let offers = if has_answered { handle.describe().unwrap_or_default() } else { Vec::new() };
-        Ok(ResolvedPlugin {
-            kind: wanted.kind,
-            name: wanted.name.to_owned(),
-            config: wanted.config.to_value(),
-            handle,
-            code,
-            is_usable: problem.is_none(),
-            offer: offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name),
-            source: source.as_ref().map(Source::to_string),
-            version: source.map(|it| it.manifest().version.clone()),
-        })
-    }
-
-    /// Records a problem, or fails if the daemon can't run with it.
-    fn tolerate(&mut self, topology: &TopologyName, problem: &PluginProblem) -> Result<(), PluginError> {
-        if problem.severity == Severity::Error {
-            return Err(PluginError { topology: topology.clone(), reason: problem.reason() });
-        }
-        self.unusable.push((topology.clone(), problem.reason()));
-        Ok(())
+        Ok(plugin)
     }
 }
 
@@ -211,7 +183,7 @@ fn desired_topology(
         if is_unusable(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
 
     DesiredTopology {
-        fingerprint: fingerprint(config),
+        fingerprint: fingerprint(config, strategy.as_ref()),
         restart,
         uses_failure_detector: config.is_watched() && has_detector,
         // A daemon's list may well have nodes without a daemon, and `status` warns about each one that isn't up.
@@ -220,7 +192,7 @@ fn desired_topology(
         prune: config.prune.policy(),
         missing_is_leaving: config.missing_is_leaving(),
         members_max: config.members_max,
-        ..DesiredTopology::new(strategy, &config.properties, config.seeds.clone())
+        ..DesiredTopology::new(strategy, config.seeds.clone())
     }
 }
 
@@ -231,11 +203,13 @@ fn desired_connector(
     is_parent_erlang: Option<bool>,
 ) -> DesiredConnector {
     let is_parent = plugin.name == "stdio";
+    // `connect = "erlang"` means Erlang distribution, whichever plugin supplies it, and even while that is missing.
+    let is_erlang = plugin.name == CONNECTOR_DEFAULT || (is_parent && is_parent_erlang == Some(true));
     let defaults = DesiredConnector::new(plugin, name);
     DesiredConnector {
         identity: config.connector_identity(),
         is_guarded: is_parent,
-        is_erlang: defaults.is_erlang || (is_parent && is_parent_erlang == Some(true)),
+        is_erlang: defaults.is_erlang || is_erlang,
         dials_max: config.opts.dials_max,
         deadline: config.opts.deadline.get(),
         retry: config.opts.retry.into(),
@@ -245,20 +219,16 @@ fn desired_connector(
 }
 
 /// Returns a fingerprint of a topology's source. Hashing keeps any secrets in its config out of the state directory.
-fn fingerprint(topology: &TopologyConfig) -> String {
-    let TopologyConfig { strategy, config, allow, .. } = topology;
-    let source = json!([strategy, config.to_value(), topology.seeds.are_reported(), allow]);
+fn fingerprint(topology: &TopologyConfig, strategy: Option<&ResolvedPlugin>) -> String {
+    let config = strategy.map_or_else(|| topology.config.to_value(), |it| it.config.clone());
+    let source = json!([topology.strategy, config, topology.seeds.are_reported(), topology.allow]);
     let digest = Sha256::new().chain_update(source.to_string());
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Whether there is a strategy, but its plugin can't run it.
 fn is_unusable(strategy: Option<&ResolvedPlugin>) -> bool {
-    strategy.is_some_and(|strategy| !strategy.is_usable)
-}
-
-fn with_help(reason: &Reason) -> String {
-    format!("{reason}{}", prefixed("; ", reason.help()))
+    strategy.is_some_and(|strategy| !strategy.is_usable())
 }
 
 #[cfg(test)]
@@ -287,5 +257,26 @@ mod tests {
             let desired = ResolvedConfig::new(loaded.config, &mut registry).unwrap().desired;
             assert_eq!(desired.connectors[0].lifetime == ConnectionLifetime::Member, expected, "{connect}");
         }
+    }
+
+    /// Saved state has the first 16 bytes of the SHA-256 of
+    /// `["authenticated_gossip",{"secret":"the secret of the tests"},false,null]`.
+    #[test]
+    fn a_fingerprint_covers_the_cluster_secret_and_survives_a_missing_plugin() {
+        let resolve = |mut registry: PluginRegistry| {
+            let text = "secret = 'the secret of the tests'\ntopologies.t.strategy = 'authenticated_gossip'";
+            let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).unwrap();
+            ResolvedConfig::new(loaded.config, &mut registry).unwrap()
+        };
+        let saved = Sources::from([("t".parse().unwrap(), "18a7101dafd2d48a639e6010524b736c".to_owned())]);
+
+        let with_plugin = resolve(PluginRegistry::new().with_builtin(strategy_gossip::plugin()).unwrap());
+        assert_eq!(with_plugin.desired.sources(), saved);
+
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("libstrategy_gossip.so"), "cut off").unwrap();
+        let mut without_plugin = resolve(PluginRegistry::scan(directory.path()));
+        without_plugin.keep_sources(&saved);
+        assert_eq!(without_plugin.desired.sources(), saved);
     }
 }

@@ -2,6 +2,13 @@
 
 use std::fmt::Display;
 
+use cluster_core::Reason;
+
+/// Returns a reason followed by its fix, if it has one.
+pub(crate) fn with_help(reason: &Reason) -> String {
+    format!("{reason}{}", prefixed("; ", reason.help()))
+}
+
 /// Formats a count with its noun: `1 member`, `2 members`.
 pub(crate) fn count(number: usize, noun: &str) -> String {
     match (number, noun) {

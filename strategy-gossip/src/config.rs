@@ -128,6 +128,7 @@ impl Config {
     pub(crate) fn properties(&self, kind: StrategyKind, local: &LocalNode) -> StrategyProperties {
         let mut properties = StrategyProperties::default();
         properties.is_peer_to_peer = true;
+        properties.needs_secret = kind == StrategyKind::Authenticated;
         properties.is_loopback_only = self.is_loopback_only();
         properties.is_unauthenticated = self.secret.is_empty() && kind == StrategyKind::Gossip;
         if !self.secret.is_empty() || properties.is_unauthenticated {

@@ -3,6 +3,7 @@
 mod authoring;
 mod bad_files;
 mod c_strategy;
+mod cluster_secret;
 mod conformance;
 mod directory;
 mod drop_in;

@@ -141,10 +141,6 @@ impl PluginConfig {
         self.0.get(key)
     }
 
-    pub(super) fn options_mut(&mut self) -> &mut Map<String, Value> {
-        &mut self.0
-    }
-
     /// Returns all options, including secrets.
     #[must_use]
     pub(crate) fn to_value(&self) -> Value {

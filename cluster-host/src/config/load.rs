@@ -31,6 +31,7 @@ use super::{
     document::Document,
     hooks,
     problems::Problems,
+    settings::WrittenSecret,
     short_form::{self, Expansion},
     topology, validate,
 };
@@ -115,7 +116,6 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
         return vec![loaded.plugin_error("plugins", &reason)];
     }
     registry.apply_config(&loaded.config.plugins);
-    loaded.config.ask_for_properties(registry);
 
     let (warnings, errors): (Vec<_>, Vec<_>) =
         validate(loaded, registry).into_iter().partition(|found| found.severity == Severity::Warning);
@@ -206,7 +206,7 @@ impl ConfigParser {
 
         let config = self.part::<Config>("", value);
         let hooks = self.hooks(hook_tables.unwrap_or_default());
-        let mut topologies = tables.as_ref().map(|tables| self.topologies(tables)).unwrap_or_default();
+        let topologies = tables.as_ref().map(|tables| self.topologies(tables)).unwrap_or_default();
 
         // An invalid `secret` is reported separately, and so are the other general settings.
         let has_detector = secret.is_some() || config.as_ref().is_none_or(|it| it.failure_detector.is_some());
@@ -217,12 +217,10 @@ impl ConfigParser {
         let mut config = config?;
         config.on_event = hooks;
 
-        if let Some(secret) = &secret {
+        if secret.is_some() {
             self.enable_detector(&mut config);
-            for topology in topologies.values_mut() {
-                topology.inherit_secret(secret);
-            }
         }
+        config.written_secret = WrittenSecret(secret);
         self.check_settings(&config);
         if let Some(tables) = &tables {
             config.ready.validate(tables, &mut self.errors);

@@ -3,14 +3,18 @@
 //! A mistake in the config file keeps the daemon from starting. A problem that can also come from copying a file only
 //! degrades the topologies that need that file, because a daemon must be able to restart with the config that it ran.
 
+use std::sync::Arc;
+
 use cluster_core::Reason;
 use cluster_loader::{
-    IsolationConfig, LoadError, LookupErrorCause, PluginHandle, PluginRegistry, RejectedPlugin, Source,
-    open_plugin,
+    IsolationConfig, LoadError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry,
+    RejectedPlugin, Source, open_plugin,
 };
-use cluster_sdk::{ConfigError, ExportKind, LocalNode, host::PluginError};
+use cluster_sdk::{ConfigError, ExportKind, host::PluginError};
+use libcluster_engine::{Identity, ResolvedPlugin, Surroundings};
 
 use super::{DiagnosticOrigin, PluginConfig, Severity};
+use crate::text::with_help;
 
 /// A strategy or connector that a topology names.
 #[derive(Debug, PartialEq)]
@@ -23,14 +27,6 @@ pub(crate) struct PluginRef<'a> {
     pub(crate) config_key: String,
 }
 
-/// A plugin that has been found and loaded.
-pub(crate) struct OpenPlugin<'a> {
-    pub(crate) source: Source<'a>,
-    pub(crate) handle: PluginHandle,
-    /// A file that this plugin may be standing in for.
-    rejected: Option<&'a RejectedPlugin>,
-}
-
 /// Why a strategy or connector can't run.
 #[derive(Debug, Clone)]
 pub(crate) struct PluginProblem {
@@ -41,8 +37,43 @@ pub(crate) struct PluginProblem {
 }
 
 impl PluginRef<'_> {
+    /// Finds, loads and asks the plugin. One that can't be loaded gets a stand-in, which fails to start with the reason.
+    pub(crate) fn resolve(
+        &self,
+        registry: &PluginRegistry,
+        surroundings: &Surroundings,
+    ) -> (ResolvedPlugin, Option<PluginProblem>) {
+        let ask =
+            |handle| ResolvedPlugin::new(handle, self.kind, self.name, self.config.to_value(), surroundings);
+        let (source, mut plugin, problem) = match self.open(registry) {
+            Ok((source, handle)) => {
+                let plugin = ask(handle);
+                let problem = plugin.problem.as_ref().map(|error| self.judge(error, source, registry));
+                (Some(source), plugin, problem)
+            }
+            Err(problem) => (None, ask(Arc::new(MissingPlugin(with_help(&problem.reason())))), Some(problem)),
+        };
+
+        // The problem is part of the identity, so that the topology's reason follows it. Without an answer, the options
+        // can't show that the secret has changed.
+        let code_id = source.and_then(|source| source.code_id().ok());
+        let secret = if plugin.has_answered() { None } else { surroundings.secret.clone() };
+        plugin.code = Identity::new((
+            code_id,
+            self.isolation.clone(),
+            problem.as_ref().map(PluginProblem::reason),
+            secret,
+        ));
+        plugin.source = source.as_ref().map(Source::to_string);
+        plugin.version = source.map(|it| it.manifest().version.clone());
+        (plugin, problem)
+    }
+
     /// Finds and loads the plugin.
-    pub(crate) fn open<'a>(&self, registry: &'a PluginRegistry) -> Result<OpenPlugin<'a>, PluginProblem> {
+    pub(crate) fn open<'a>(
+        &self,
+        registry: &'a PluginRegistry,
+    ) -> Result<(Source<'a>, PluginHandle), PluginProblem> {
         let source = registry.find(self.kind, self.name).map_err(|error| {
             let severity = match error.cause {
                 // A pin may arrive before its plugin.
@@ -59,22 +90,19 @@ impl PluginRef<'_> {
             LoadError::Rejected(rejected) => self.problem(Severity::Degraded, &rejection_reason(&rejected)),
             error => self.problem(Severity::Degraded, &error.to_string().into()),
         })?;
-        let rejected = registry.files().iter().find_map(|file| file.result.as_ref().err());
-        Ok(OpenPlugin { source, handle, rejected })
+        Ok((source, handle))
     }
 
-    /// Has the plugin check its options.
-    pub(crate) fn validate(&self, plugin: &OpenPlugin<'_>, local: &LocalNode) -> Result<(), PluginProblem> {
-        let errors = match plugin.handle.validate(self.kind, self.name, &self.config.to_value(), local) {
-            Ok(errors) | Err(PluginError::Config(errors)) => errors,
-            Err(error) => return Err(self.problem(Severity::Degraded, &error.to_string().into())),
+    /// Decides how much a loaded plugin's error costs.
+    fn judge(&self, error: &PluginError, source: Source<'_>, registry: &PluginRegistry) -> PluginProblem {
+        let PluginError::Config(errors) = error else {
+            return self.problem(Severity::Degraded, &error.to_string().into());
         };
-        if errors.is_empty() {
-            return Ok(());
-        }
 
-        let mut errors = Vec::from_iter(errors.into_iter().map(|error| error.within(&self.config_key)));
-        if let Some(rejected) = plugin.rejected {
+        let mut errors = Vec::from_iter(errors.iter().map(|error| error.clone().within(&self.config_key)));
+        // This plugin may be standing in for a rejected file.
+        let rejected = registry.files().iter().find_map(|file| file.result.as_ref().err());
+        if let Some(rejected) = rejected {
             let reason = rejection_reason(rejected).map_message(|message| {
                 format!("the options may be meant for a file that isn't loaded: {message}")
             });
@@ -82,9 +110,9 @@ impl PluginRef<'_> {
         }
 
         // A third party's next version may reject options that the last one accepted. Ours only change with the daemon.
-        let is_mistake = plugin.source.is_shipped() && plugin.rejected.is_none();
+        let is_mistake = source.is_shipped() && rejected.is_none();
         let severity = if is_mistake { Severity::Error } else { Severity::Degraded };
-        Err(PluginProblem { severity, origin: DiagnosticOrigin::Config, errors })
+        PluginProblem { severity, origin: DiagnosticOrigin::Config, errors }
     }
 
     /// Creates a problem with the plugin as a whole.

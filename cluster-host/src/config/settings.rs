@@ -2,20 +2,24 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
 use cluster_core::TopologyName;
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
-use cluster_loader::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster_engine::limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes};
+use libcluster_engine::{
+    Surroundings,
+    limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
@@ -40,6 +44,8 @@ pub(crate) struct Config {
     #[serde(default, deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub(crate) secret: Vec<Secret>,
+    #[serde(skip)]
+    pub(crate) written_secret: WrittenSecret,
     /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One running seed is enough. Short for
     /// `seeds` in `[topologies.default]`.
     pub(crate) seeds: Option<Vec<String>>,
@@ -121,6 +127,16 @@ pub(crate) struct ApiConfig {
     pub(crate) allow_plaintext: bool,
 }
 
+/// `secret` as the file has it. Saved fingerprints cover that form, so strategies get it unchanged.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct WrittenSecret(pub(super) Option<Value>);
+
+impl fmt::Debug for WrittenSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
 impl Config {
     /// Returns the local node as strategies and connectors see it.
     #[must_use]
@@ -151,15 +167,9 @@ impl Config {
         self.topologies.values().flat_map(TopologyConfig::plugins).map(|plugin| plugin.name).collect()
     }
 
-    /// Asks each topology's strategy how its source behaves.
-    pub(super) fn ask_for_properties(&mut self, registry: &PluginRegistry) {
-        let local = self.local_node(0);
-        for topology in self.topologies.values_mut() {
-            if let Some(plugin) = topology.open_strategy(registry) {
-                topology.properties =
-                    plugin.properties(topology.strategy_name(), &topology.config.to_value(), &local);
-            }
-        }
+    /// Returns what plugins may learn about the cluster before they start.
+    pub(crate) fn surroundings(&self) -> Surroundings {
+        Surroundings { local: self.local_node(0), secret: self.written_secret.0.clone() }
     }
 
     /// Returns `advertise` from `[failure_detector]`.

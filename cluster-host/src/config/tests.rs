@@ -37,7 +37,7 @@ fn warnings_of(text: &str) -> Vec<Diagnostic> {
         [strategy_dns::plugin(), strategy_epmd::plugin(), strategy_gossip::plugin(), strategy_k8s::plugin()];
     let registry = plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin).unwrap();
     let mut loaded = parse(text).unwrap();
-    loaded.config.ask_for_properties(&registry);
+    let _errors = validate(&mut loaded, &registry);
     warnings(&loaded)
 }
 
@@ -189,11 +189,11 @@ fn explains_each_invalid_option() {
 
 #[test]
 fn a_node_connects_with_erlang_by_default() {
-    let loaded = parse("[topologies.a]\nstrategy = 'gossip'\n[node]\nname = 'a@h'").unwrap();
+    let mut loaded = parse("[topologies.a]\nstrategy = 'gossip'\n[node]\nname = 'a@h'").unwrap();
     let written = parse("[topologies.a]\nstrategy = 'gossip'\nconnect = 'erlang'\n").unwrap();
     assert_eq!(loaded.config.topologies, written.config.topologies);
     let registry = PluginRegistry::new().with_builtin(crate::connectors::plugin()).unwrap();
-    let errors = lines(&validate(&loaded, &registry));
+    let errors = lines(&validate(&mut loaded, &registry));
     expect![[r#"
         host.toml:2: topologies.a.strategy: no plugin has the strategy "gossip"; name the plugin's directory with --plugins
         host.toml:1: topologies.a.connect: no plugin has the connector "erlang"; add libstrategy_epmd.so to the plugin directory, or set connect = "none"
@@ -207,7 +207,7 @@ fn disconnect_after_needs_stdio_to_keep_unreachable_nodes() {
             "[failure_detector]\nsecret = 's'\ndisconnect_after = '3s'\n\
              [topologies.a]\nstrategy = 'epmd'\nconnect.stdio.keep_unreachable = {keeps}\n"
         );
-        let errors = lines(&validate(&parse(&text).unwrap(), &PluginRegistry::new()));
+        let errors = lines(&validate(&mut parse(&text).unwrap(), &PluginRegistry::new()));
         assert_eq!(errors.contains("set `connect.stdio.keep_unreachable = true`"), !keeps, "{errors}");
     }
 }
@@ -215,7 +215,7 @@ fn disconnect_after_needs_stdio_to_keep_unreachable_nodes() {
 #[test]
 fn the_sidecar_refuses_disconnect_after() {
     let text = "[failure_detector]\nsecret = 's'\ndisconnect_after = '3s'\n[topologies.a]\nstrategy = 'epmd'\n[node]\nname = 'a@h'";
-    let errors = lines(&validate(&parse(text).unwrap(), &PluginRegistry::new()));
+    let errors = lines(&validate(&mut parse(text).unwrap(), &PluginRegistry::new()));
     let expected = "failure_detector.disconnect_after: the connector \"erlang\" does not support it";
     assert!(
         errors.contains(expected) && errors.contains("use the package for Elixir and Erlang"),

@@ -3,9 +3,8 @@
 use std::{iter, num::NonZeroUsize};
 
 use cluster_core::{Address, Allow, HostError, TopologyName};
-use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
-use libcluster_engine::{DesiredTopology, Identity, Seeds, inherit_secret, split_seeds};
+use libcluster_engine::{DesiredTopology, Identity, ResolvedPlugin, Seeds, split_seeds};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -63,6 +62,9 @@ pub(crate) struct TopologyConfig {
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
     #[serde(skip)]
     pub(crate) properties: StrategyProperties,
+    /// Whether the strategy has said that it only lists nodes, and doesn't announce the local one.
+    #[serde(skip)]
+    pub(crate) only_lists: bool,
 }
 
 /// Returns the key of a topology's table: `topologies.NAME`.
@@ -147,14 +149,14 @@ impl TopologyConfig {
         let message =
             format!("a list can't be combined with {}, which only lists nodes", self.strategy_name());
         let help = "write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`";
-        (!self.seeds.entries().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
+        (self.only_lists && !self.seeds.entries().is_empty())
+            .then(|| ConfigError::new("seeds", message).with_help(help))
     }
 
-    /// Passes the cluster secret on to a strategy that needs it.
-    pub(super) fn inherit_secret(&mut self, secret: &Value) {
-        if let Some(strategy) = &self.strategy {
-            inherit_secret(strategy, self.config.options_mut(), secret);
-        }
+    /// Records what the strategy has said about itself.
+    pub(crate) fn describe(&mut self, strategy: &ResolvedPlugin) {
+        self.properties.clone_from(&strategy.properties);
+        self.only_lists = strategy.offer.as_ref().is_some_and(|offer| !offer.announces_local_node);
     }
 
     /// Returns the strategy, unless the topology has only seeds.
@@ -178,11 +180,6 @@ impl TopologyConfig {
     /// Returns the strategy and the connector, as far as the topology has them.
     pub(crate) fn plugins(&self) -> impl Iterator<Item = PluginRef<'_>> {
         self.strategy_plugin().into_iter().chain(self.connector_plugin())
-    }
-
-    /// Opens the strategy's plugin. If that fails, [`validate`](super::validate) says why.
-    pub(super) fn open_strategy(&self, registry: &PluginRegistry) -> Option<PluginHandle> {
-        Some(self.strategy_plugin()?.open(registry).ok()?.handle)
     }
 
     /// Returns what two topologies must have in common to share a connector: `connect` and the connection options.

@@ -9,39 +9,28 @@ use super::{
     failure_detector::default_cookie, plugin_ref::rejection_reason, problems::Problems, secrets, topology,
 };
 
-/// Loads the plugins that a configuration needs, and returns the problems with them and their options.
+/// Loads the plugins that a configuration needs, and returns the problems with them and their options. The
+/// topologies get what their strategies say about themselves.
 ///
 /// No strategy or connector is started. The configuration's `[plugins]` must already have been applied with
 /// [`PluginRegistry::apply_config`].
 #[must_use]
-pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
+pub(crate) fn validate(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
     if registry.config() != &loaded.config.plugins {
         return vec![
             loaded.error("plugins", "bug: [plugins] is not applied; call PluginRegistry::apply_config first"),
         ];
     }
 
-    let local = loaded.config.local_node(0);
-    let mut errors = Vec::new();
+    let mut errors = ask_plugins(loaded, registry);
     for (name, topology) in &loaded.config.topologies {
         let path = topology::path(name);
         let mut problems = Problems::default();
 
         for wanted in topology.plugins() {
             check_environment(&wanted, &mut problems);
-
-            let checked = wanted.open(registry).and_then(|plugin| wanted.validate(&plugin, &local));
-            if let Err(PluginProblem { severity, origin, errors: found }) = checked {
-                for error in found {
-                    errors.push(Diagnostic { severity, origin, ..loaded.locate(error.within(&path)) });
-                }
-            }
         }
-        if let Some(error) = topology.seed_list_error()
-            && only_lists(topology, registry)
-        {
-            problems.0.push(error);
-        }
+        problems.0.extend(topology.seed_list_error());
         if let Some(key) = different_cookie(topology) {
             let message = "differs from the connector \"erlang\", but the strategy uses the same cookie";
             problems.add_with_help(
@@ -63,6 +52,30 @@ pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<
     check_detector(&loaded.config, &mut problems);
     errors.extend(problems.0.into_iter().map(|problem| loaded.locate(problem)));
     errors
+}
+
+/// Asks each topology's plugins, and returns their problems.
+fn ask_plugins(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
+    let surroundings = loaded.config.surroundings();
+    let mut problems = Vec::new();
+    for (name, topology) in &mut loaded.config.topologies {
+        for (plugin, problem) in
+            Vec::from_iter(topology.plugins().map(|it| it.resolve(registry, &surroundings)))
+        {
+            if plugin.kind == ExportKind::Strategy {
+                topology.describe(&plugin);
+            }
+            problems.extend(problem.map(|problem| (topology::path(name), problem)));
+        }
+    }
+
+    let mut diagnostics = Vec::new();
+    for (path, PluginProblem { severity, origin, errors }) in problems {
+        for error in errors {
+            diagnostics.push(Diagnostic { severity, origin, ..loaded.locate(error.within(&path)) });
+        }
+    }
+    diagnostics
 }
 
 /// Adds the errors in a plugin process's `env`, with keys relative to the topology.
@@ -114,15 +127,6 @@ fn check_detector(config: &Config, errors: &mut Problems) {
     }
 }
 
-/// Whether a topology's strategy only lists nodes, and doesn't announce the local one. A plugin that can't be asked
-/// has an error of its own.
-fn only_lists(topology: &TopologyConfig, registry: &PluginRegistry) -> bool {
-    let Some(Ok(exports)) = topology.open_strategy(registry).map(|plugin| plugin.describe()) else {
-        return false;
-    };
-    !exports.iter().any(|export| export.name == topology.strategy_name() && export.announces_local_node)
-}
-
 /// Warns wherever a topology doesn't get the plugin that its operator may expect, or its strategy doesn't pass on the
 /// result of `[node.check]`. [`warnings`](super::warnings) sets the severity.
 pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
@@ -171,7 +175,7 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
     let Config { node, topologies, failure_detector, .. } = &loaded.config;
     let is_watched = failure_detector.is_some() && topologies.values().any(TopologyConfig::is_watched);
     if !is_watched && node.as_ref().is_some_and(|node| node.check.is_some()) {
-        for (name, _) in topologies.iter().filter(|(_, topology)| only_lists(topology, registry)) {
+        for (name, _) in topologies.iter().filter(|(_, topology)| topology.only_lists) {
             let message = format!(
                 "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
             );

@@ -163,8 +163,11 @@ impl HostBuilder {
     pub(crate) fn start(self) -> Result<Host, StartError> {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
         let servers = Servers::bind(&config, api, probes)?;
-        let resolved = ResolvedConfig::new(config, &mut registry)?;
+        let mut resolved = ResolvedConfig::new(config, &mut registry)?;
         let state = open_state(&resolved.config, self.default_state_directory.as_deref())?;
+        if let Some(state) = &state {
+            resolved.keep_sources(&state.content.sources);
+        }
         let engine = bind_engine(&resolved)?;
         let saved = state.as_ref().and_then(|state| state.content.snapshot.local());
         let holds = self.hold_paths.map(|paths| HoldFiles::open(paths, saved.map(AsRef::as_ref)));

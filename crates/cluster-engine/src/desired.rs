@@ -2,6 +2,7 @@
 
 mod detector;
 mod plugin;
+mod secret;
 mod seeds;
 mod topology;
 
@@ -15,10 +16,11 @@ use cluster_core::{Address, NodeName, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_types::{LocalNode, Secret};
 
-pub use self::plugin::secrets_config;
+use self::secret::SECRET_OPTION;
 pub use self::{
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
-    plugin::{ResolvedPlugin, inherit_secret},
+    plugin::{ResolvedPlugin, Surroundings},
+    secret::secrets_config,
     seeds::{Seeds, split_seeds},
     topology::{ConnectionLifetime, DesiredConnector, DesiredTopology},
 };
@@ -117,7 +119,7 @@ impl DesiredState {
         let old = secrets_config(&std::mem::replace(&mut detector.secrets, secrets));
 
         for strategy in self.topologies.values_mut().filter_map(|topology| topology.strategy.as_mut()) {
-            if let Some(inherited) = strategy.config.get_mut("secret").filter(|own| **own == old) {
+            if let Some(inherited) = strategy.config.get_mut(SECRET_OPTION).filter(|own| **own == old) {
                 inherited.clone_from(&new);
                 // It restarts, but its source is the same, so its members stay.
                 strategy.code = Identity::new(new.clone());

@@ -49,7 +49,7 @@ pub use self::{
     demand::Demand,
     desired::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-        DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, TopologyChange, inherit_secret,
+        DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange,
         secrets_config, split_seeds,
     },
     endpoints::{EndpointUpdate, current_endpoints},

@@ -31,7 +31,7 @@ impl Plugin for MissingPlugin {
         _: &Value,
         _: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError> {
-        Ok(Vec::new())
+        Err(PluginError::Unknown(self.0.clone()))
     }
 
     fn start(&self, _: &InstanceArgs, _: Arc<dyn HostCallbacks>) -> Result<InstanceHandle, PluginError> {

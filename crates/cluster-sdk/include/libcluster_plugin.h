@@ -163,7 +163,7 @@ typedef struct libcluster_table {
      * the booleans connections_persist, uses_addresses, tracks_local_node and disconnects_dead_nodes. Only with the last one
      * do they receive LIBCLUSTER_DISCONNECT_IF_DEAD. The list uses_attributes names the attributes that they connect by.
      * Unless keeps_unreachable is true, they receive LIBCLUSTER_DISCONNECT when the failure detector loses a machine.
-     * Strategies may have announces_local_node.
+     * With is_erlang, they only dial members that take Erlang connections. Strategies may have announces_local_node.
      *
      * If "diagnoses" is true, the instance may be started with the key diagnose in its context. It contains the node (name,
      * addresses, attributes), if there is one. The instance must not announce, report or connect. It exits with FINISHED, and

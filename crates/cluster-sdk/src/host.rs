@@ -6,7 +6,7 @@ pub(crate) mod loading;
 pub use cluster_types::plugin::{
     ConnectionChange, Exit, ExitKind, Export, Findings, HostCallbacks, Instance, InstanceArgs,
     InstanceHandle, InstanceStatus, Linked, LoadError, LogRecord, NotRunning, OperationOutcome, Plugin,
-    PluginError, PluginHandle, Strategies, fallback_properties,
+    PluginError, PluginHandle, Strategies,
 };
 
 pub use crate::{

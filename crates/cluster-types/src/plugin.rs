@@ -18,7 +18,7 @@ pub use self::{
     events::{ConnectionChange, Exit, ExitKind, InstanceStatus, OperationOutcome},
     export::{Export, InstanceArgs},
     findings::Findings,
-    handle::{Instance, InstanceHandle, Linked, Plugin, PluginHandle, fallback_properties},
+    handle::{Instance, InstanceHandle, Linked, Plugin, PluginHandle},
     logging::LogRecord,
     strategies::Strategies,
 };

@@ -40,6 +40,11 @@ pub struct StrategyProperties {
     /// Whether any machine on the network can add nodes. The daemon then warns about connecting them, and refuses the
     /// topology if the cluster has a secret.
     pub is_unauthenticated: bool,
+    /// Whether the strategy wants the cluster's secret. It gets it as its `secret` option, unless users have set that. Make
+    /// the option optional, and let it take a list too, which is how secrets are rotated.
+    ///
+    /// A strategy that would otherwise use the Erlang cookie gets the secret as well.
+    pub needs_secret: bool,
     /// The file with the Erlang cookie, if that serves as the strategy's secret. The daemon checks that it's long enough,
     /// and that the `erlang` connector uses the same one.
     pub cookie_file: Option<PathBuf>,

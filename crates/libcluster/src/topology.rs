@@ -3,13 +3,10 @@
 use std::{error::Error, fmt, time::Duration};
 
 use cluster_core::TopologyName;
-use cluster_types::{
-    ExportKind, LocalNode, Secret,
-    plugin::{Configured, PluginError},
-};
+use cluster_types::{ExportKind, plugin::Configured};
 use libcluster_engine::{
-    ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin, Seeds,
-    inherit_secret, secrets_config, split_seeds,
+    ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, Seeds, Surroundings,
+    secrets_config, split_seeds,
 };
 use tracing::warn;
 
@@ -166,20 +163,17 @@ impl Topology {
         }
         self.validate()?;
 
-        let local = desired.local_node();
-        let secrets = desired.detector.as_ref().map_or(&[][..], |detector| &detector.secrets);
+        let secret = desired.detector.as_ref().map(|detector| secrets_config(&detector.secrets));
+        let surroundings = Surroundings { local: desired.local_node(), secret };
         let strategy =
-            self.sources.first().map(|source| self.resolve_strategy(source, secrets, &local)).transpose()?;
+            self.sources.first().map(|source| self.resolve_strategy(source, &surroundings)).transpose()?;
         if let Some(connector) = self.connectors.first() {
-            let connector = self.resolve_connector(connector, &name, &local)?;
+            let connector = self.resolve_connector(connector, &name, &surroundings)?;
             desired.takes_erlang |= connector.is_erlang;
             desired.connectors.push(connector);
         }
 
-        let properties = strategy
-            .as_ref()
-            .map(|it| it.handle.properties(&it.name, &it.config, &local))
-            .unwrap_or_default();
+        let properties = strategy.as_ref().map(|it| it.properties.clone()).unwrap_or_default();
         for warning in &properties.warnings {
             warn!(topology = %name, details = %warning, "configuration warning");
         }
@@ -201,7 +195,7 @@ impl Topology {
         let topology = DesiredTopology {
             uses_failure_detector: !self.is_unwatched,
             expects_answers: !seeds.are_used() && !announces && !self.is_unwatched,
-            ..DesiredTopology::new(strategy, &properties, seeds)
+            ..DesiredTopology::new(strategy, seeds)
         };
         desired.topologies.insert(name, topology);
         Ok(())
@@ -236,29 +230,28 @@ impl Topology {
     fn resolve_strategy(
         &self,
         source: &Source,
-        secrets: &[Secret],
-        local: &LocalNode,
+        surroundings: &Surroundings,
     ) -> Result<ResolvedPlugin, String> {
         let configured = match source.clone() {
-            Source::Plugin(plugin) => with_secrets(plugin, secrets),
+            Source::Plugin(plugin) => plugin,
             Source::Closure(lookup) => {
                 on_runtime(Closure::Lookup { lookup, interval: self.interval.unwrap_or(INTERVAL_DEFAULT) })?
             }
         };
-        resolve(&configured, ExportKind::Strategy, local)
+        resolve(&configured, ExportKind::Strategy, surroundings)
     }
 
     fn resolve_connector(
         &self,
         connector: &Connector,
         topology: &TopologyName,
-        local: &LocalNode,
+        surroundings: &Surroundings,
     ) -> Result<DesiredConnector, String> {
         let configured = match connector.clone() {
             Connector::Plugin(plugin) => plugin,
             Connector::Closure(connect) => on_runtime(Closure::Connect(connect))?,
         };
-        let plugin = resolve(&configured, ExportKind::Connector, local)?;
+        let plugin = resolve(&configured, ExportKind::Connector, surroundings)?;
 
         let mut desired = DesiredConnector::new(plugin, topology);
         desired.deadline = self.connect_timeout.unwrap_or(desired.deadline);
@@ -277,21 +270,16 @@ impl fmt::Debug for Topology {
     }
 }
 
-/// Passes the cluster's secrets on to a strategy that needs them, as the daemon does.
-fn with_secrets(mut strategy: Configured, secrets: &[Secret]) -> Configured {
-    let name = strategy.name().to_owned();
-    if let Some(options) = strategy.config_mut().as_object_mut() {
-        inherit_secret(&name, options, &secrets_config(secrets));
-    }
-    strategy
-}
-
 fn on_runtime(closure: Closure) -> Result<Configured, &'static str> {
     closure.into_plugin().ok_or("its closures need a tokio runtime; call `start` from within one")
 }
 
 /// Opens a plugin, and has it check its options.
-fn resolve(configured: &Configured, kind: ExportKind, local: &LocalNode) -> Result<ResolvedPlugin, String> {
+fn resolve(
+    configured: &Configured,
+    kind: ExportKind,
+    surroundings: &Surroundings,
+) -> Result<ResolvedPlugin, String> {
     let name = configured.name();
     if configured.kind() != kind {
         return Err(format!("{name} is a {0}, not a {kind}; pass it to `{0}`", configured.kind()));
@@ -299,21 +287,10 @@ fn resolve(configured: &Configured, kind: ExportKind, local: &LocalNode) -> Resu
 
     let failed = |error: &dyn fmt::Display| format!("{kind} {name}: {error}");
     let handle = configured.open().map_err(|error| failed(&error))?;
-    let errors = handle.validate(kind, name, configured.config(), local).map_err(|error| failed(&error))?;
-    if !errors.is_empty() {
-        return Err(failed(&PluginError::Config(errors)));
+    let mut plugin = ResolvedPlugin::new(handle, kind, name, configured.config().clone(), surroundings);
+    plugin.source = Some("the application".to_owned());
+    match &plugin.problem {
+        Some(error) => Err(failed(error)),
+        None => Ok(plugin),
     }
-    let offers = handle.describe().map_err(|error| failed(&error))?;
-
-    Ok(ResolvedPlugin {
-        kind,
-        name: name.to_owned(),
-        config: configured.config().clone(),
-        handle,
-        code: Identity::new(()),
-        is_usable: true,
-        offer: offers.into_iter().find(|offer| offer.kind == kind && offer.name == name),
-        source: Some("the application".to_owned()),
-        version: None,
-    })
 }

@@ -10,7 +10,8 @@ use cluster_core::{Member, Node, NodeName, TopologyName};
 use cluster_loader::{DryRun, PluginHandle, PluginRegistry};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
-use libcluster_engine::seed_addresses;
+use libcluster_engine::{ResolvedPlugin, seed_addresses};
+use serde_json::Value;
 
 use super::{
     DoctorArgs,
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::{
     clock,
-    config::{LoadedConfig, PluginConfig, PluginRef, TopologyConfig},
+    config::{LoadedConfig, PluginRef, TopologyConfig},
     text::{few, joined},
 };
 
@@ -48,10 +49,10 @@ pub(super) struct TopologyCheck<'a> {
 type Nodes = BTreeMap<NodeName, Node>;
 
 /// A strategy or a connector whose plugin can be loaded.
-struct Component<'a> {
+struct Component {
     kind: ExportKind,
-    name: &'a str,
-    config: &'a PluginConfig,
+    name: String,
+    config: Value,
     plugin: PluginHandle,
     /// For example, `strategy epmd of strategy-epmd 0.1.0`.
     description: String,
@@ -104,14 +105,22 @@ impl TopologyCheck<'_> {
     }
 
     /// Loads a strategy's or connector's plugin, and reports the result.
-    fn load<'a>(&mut self, wanted: &PluginRef<'a>) -> Option<Component<'a>> {
-        let PluginRef { kind, name, config, .. } = *wanted;
+    fn load(&mut self, wanted: &PluginRef<'_>) -> Option<Component> {
+        let PluginRef { kind, name, .. } = *wanted;
         let reason = match wanted.open(self.registry) {
-            Ok(plugin) => {
-                let manifest = plugin.source.manifest();
+            Ok((source, plugin)) => {
+                let manifest = source.manifest();
                 let description = format!("{kind} {name} of {} {}", manifest.name, manifest.version);
                 self.report.add(Phase::Plugin, Check::pass("plugin", &description));
-                return Some(Component { kind, name, config, plugin: plugin.handle, description });
+                let surroundings = self.loaded.config.surroundings();
+                let ResolvedPlugin { name, config, .. } = ResolvedPlugin::new(
+                    Arc::clone(&plugin),
+                    kind,
+                    name,
+                    wanted.config.to_value(),
+                    &surroundings,
+                );
+                return Some(Component { kind, name, config, plugin, description });
             }
             Err(problem) => problem.reason(),
         };
@@ -135,26 +144,26 @@ impl TopologyCheck<'_> {
         }
     }
 
-    fn dry_run(&self, component: &Component<'_>) -> DryRun {
+    fn dry_run(&self, component: &Component) -> DryRun {
         let incarnation = self.daemon.local_node().and_then(|node| node.incarnation);
         let local = self.loaded.config.local_node(incarnation.unwrap_or_default());
-        DryRun::new(component.kind, component.name, component.config.to_value(), self.name.as_str(), local)
+        DryRun::new(component.kind, &component.name, component.config.clone(), self.name.as_str(), local)
     }
 
     /// Runs a strategy's or connector's own checks. Returns `None` if it has none.
-    async fn diagnose(&self, component: &Component<'_>, node: Option<&Node>) -> Option<Vec<Check>> {
+    async fn diagnose(&self, component: &Component, node: Option<&Node>) -> Option<Vec<Check>> {
         let checks =
             self.dry_run(component).diagnose(&*component.plugin, node, self.args.timeout.get()).await;
         checks.unwrap_or_else(|reason| {
             let details = format!("the checks of {} failed: {reason}", component.description);
             let fix = "see its log with --log-level debug, or increase --timeout";
-            Some(vec![Check::warn(component.name, details, fix)])
+            Some(vec![Check::warn(&component.name, details, fix)])
         })
     }
 
     /// Runs the strategy on its own, concurrently with its checks.
-    async fn discover(&mut self, component: &Component<'_>) -> Nodes {
-        let strategy = component.name;
+    async fn discover(&mut self, component: &Component) -> Nodes {
+        let strategy = component.name.as_str();
         let time_limit = self.args.timeout.get();
         let started = clock::now().instant;
         let dry_run = async {
@@ -205,7 +214,7 @@ impl TopologyCheck<'_> {
     }
 
     /// Runs the connector's checks: first the general ones, then those for each node that isn't up.
-    async fn check_connections(&mut self, connector: &Component<'_>, nodes: &Nodes) {
+    async fn check_connections(&mut self, connector: &Component, nodes: &Nodes) {
         if let Some(checks) = self.diagnose(connector, None).await {
             for check in checks {
                 self.report.add(Phase::Connector, check);
@@ -213,7 +222,7 @@ impl TopologyCheck<'_> {
             self.check_nodes(connector, nodes).await;
         } else {
             let reason = format!("{} has no checks; the state of the daemon is shown", connector.description);
-            self.report.add(Phase::Connector, Check::skipped(connector.name, reason));
+            self.report.add(Phase::Connector, Check::skipped(&connector.name, reason));
         }
 
         // Add the connections that the daemon reports as down, unless another check has already found the cause.
@@ -226,7 +235,7 @@ impl TopologyCheck<'_> {
         }
     }
 
-    async fn check_nodes(&mut self, connector: &Component<'_>, nodes: &Nodes) {
+    async fn check_nodes(&mut self, connector: &Component, nodes: &Nodes) {
         let is_up =
             |name: &NodeName| self.daemon.members_of(self.name).any(|it| it.name == *name && it.is_up());
         let (up, mut down): (Vec<_>, Vec<_>) = nodes.values().partition(|node| is_up(node.name()));

@@ -115,6 +115,13 @@ fn our_strategies_have_the_same_defaults_and_warnings_under_other_names() {
             "is_loopback_only: true",
         ),
         ("authenticated_gossip", "whisper", SERVICE, "", "the key is the Erlang cookie"),
+        (
+            "authenticated_gossip",
+            "whisper",
+            &format!("secret = '0123456789abcdef'\n{SERVICE}"),
+            "",
+            "cookie_file: None",
+        ),
         ("authenticated_gossip", "whisper", NODE, cookie, "differs from the connector"),
     ] {
         let review = |name| {

@@ -121,8 +121,8 @@ impl Controller {
     fn apply_connector(&mut self, id: ConnectorId, desired: &DesiredConnector, now: Now) {
         let instance_id = InstanceId::Connector(id);
         // Stopping a connector would take its members down, so the old version runs until the new one is usable.
-        let runs_usable_version = self.active.connectors.get(&id).is_some_and(|it| it.plugin.is_usable);
-        if !desired.plugin.is_usable
+        let runs_usable_version = self.active.connectors.get(&id).is_some_and(|it| it.plugin.is_usable());
+        if !desired.plugin.is_usable()
             && runs_usable_version
             && let Some(instance) = self.instances.get_mut(&instance_id)
         {

@@ -1,14 +1,16 @@
 //! A strategy or connector, together with the code that runs it.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use cluster_core::Isolation;
 use cluster_types::{
-    ExportKind, Secret,
-    plugin::{Export, PluginHandle},
+    ConfigError, ExportKind, LocalNode, StrategyProperties,
+    plugin::{Export, PluginError, PluginHandle},
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
+use tracing::warn;
 
+use super::secret::{AskFirst, accepts_secret, find_export, supply_secret};
 use crate::identity::Identity;
 
 /// A strategy or connector whose plugin has been found, and is ready to start.
@@ -24,18 +26,74 @@ pub struct ResolvedPlugin {
     pub handle: PluginHandle,
     /// Which code runs, and where. The instance restarts when this changes.
     pub code: Identity,
-    /// Whether `handle` is expected to work. If not, it keeps failing with the reason, and as a connector, it doesn't
+    /// Why it isn't expected to work. It still gets to start, in case the cause goes away, but as a connector it doesn't
     /// replace a usable one.
-    pub is_usable: bool,
-    /// How the plugin describes it. If asking fails, the error is left for the start to report.
+    pub problem: Option<PluginError>,
+    /// How the plugin describes it, unless that failed.
     pub offer: Option<Export>,
+    /// What a strategy says about its source.
+    pub properties: StrategyProperties,
     /// The plugin's display name, if known.
     pub source: Option<String>,
     /// The plugin's version, if known.
     pub version: Option<String>,
 }
 
+/// What a plugin may learn about the cluster before it starts.
+#[derive(Clone)]
+pub struct Surroundings {
+    /// The local node.
+    pub local: LocalNode,
+    /// The cluster's secret or list of secrets, in the form of an option.
+    pub secret: Option<Value>,
+}
+
 impl ResolvedPlugin {
+    /// Asks a plugin about one of its strategies or connectors, gives a strategy the cluster's secret if it needs that,
+    /// and has the options checked. This blocks for as long as the plugin takes.
+    pub fn new(
+        handle: PluginHandle,
+        kind: ExportKind,
+        name: &str,
+        config: Value,
+        surroundings: &Surroundings,
+    ) -> Self {
+        let mut plugin = Self {
+            kind,
+            name: name.to_owned(),
+            config,
+            handle,
+            code: Identity::new(()),
+            problem: None,
+            offer: None,
+            properties: StrategyProperties::default(),
+            source: None,
+            version: None,
+        };
+
+        let local = &surroundings.local;
+        plugin.problem = match plugin.ask_for_needs(surroundings) {
+            Ok(()) => plugin.validate(local).err(),
+            Err(error) => {
+                if let Some(secret) = plugin.offered_secret(surroundings) {
+                    plugin.handle = Arc::new(AskFirst::new(plugin.handle, secret.clone(), error.clone()));
+                }
+                Some(error)
+            }
+        };
+        plugin
+    }
+
+    /// Whether the plugin is expected to work.
+    pub fn is_usable(&self) -> bool {
+        self.problem.is_none()
+    }
+
+    /// Whether the plugin has answered our questions, even if only to refuse its options.
+    pub fn has_answered(&self) -> bool {
+        matches!(self.problem, None | Some(PluginError::Config(_)))
+    }
+
     pub(crate) fn isolation(&self) -> Isolation {
         if self.handle.is_isolated() { Isolation::Process } else { Isolation::InProcess }
     }
@@ -44,18 +102,40 @@ impl ResolvedPlugin {
     pub(crate) fn has_same_options(&self, other: &Self) -> bool {
         self.name == other.name && self.config == other.config
     }
-}
 
-/// Returns the cluster's secrets as a strategy's option.
-pub fn secrets_config(secrets: &[Secret]) -> Value {
-    secrets.iter().cloned().map(Secret::into_config).collect()
-}
+    /// Reads the description and the properties, and supplies the secret.
+    fn ask_for_needs(&mut self, surroundings: &Surroundings) -> Result<(), PluginError> {
+        self.offer = find_export(&*self.handle, self.kind, &self.name)?;
+        if self.kind == ExportKind::Connector {
+            return Ok(());
+        }
 
-/// Adds the cluster's secret, or its list of secrets, to `authenticated_gossip`'s options, unless they name their own.
-pub fn inherit_secret(strategy: &str, options: &mut Map<String, Value>, secret: &Value) {
-    let has_own = ["secret", "cookie_file", "cookie_env"].iter().any(|key| options.contains_key(*key));
-    if strategy == "authenticated_gossip" && !has_own {
-        options.insert("secret".to_owned(), secret.clone());
+        let local = &surroundings.local;
+        if let (Some(offer), Some(secret)) = (&self.offer, self.offered_secret(surroundings)) {
+            supply_secret(&*self.handle, offer, &mut self.config, secret, local)?;
+        }
+        match self.handle.properties(&self.name, &self.config, local) {
+            Ok(properties) => self.properties = properties,
+            Err(error) if error.is_breakdown() => {
+                // The daemon asks again after it has checked the config, and only the log can show a failure then.
+                warn!(strategy = self.name, err = %error, "cannot read a strategy's properties");
+                self.properties.warnings.push(properties_warning(&error));
+            }
+            // The ABI lets a plugin ignore the question.
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the cluster's secret, if this is a strategy without one of its own.
+    fn offered_secret<'a>(&self, surroundings: &'a Surroundings) -> Option<&'a Value> {
+        let is_offered = self.kind == ExportKind::Strategy && accepts_secret(&self.config);
+        if is_offered { surroundings.secret.as_ref() } else { None }
+    }
+
+    fn validate(&self, local: &LocalNode) -> Result<(), PluginError> {
+        let errors = self.handle.validate(self.kind, &self.name, &self.config, local)?;
+        if errors.is_empty() { Ok(()) } else { Err(PluginError::Config(errors)) }
     }
 }
 
@@ -63,4 +143,17 @@ impl fmt::Debug for ResolvedPlugin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind, self.name)
     }
+}
+
+impl fmt::Debug for Surroundings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Surroundings").field("local", &self.local).finish_non_exhaustive()
+    }
+}
+
+fn properties_warning(error: &PluginError) -> ConfigError {
+    let message =
+        format!("the strategy failed to describe its source, so it's treated as a plain list: {error}");
+    let help = "reload to try again, and report it to the plugin's author if it persists";
+    ConfigError::new("", message).with_help(help)
 }

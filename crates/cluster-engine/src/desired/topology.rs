@@ -7,7 +7,6 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
-use cluster_types::StrategyProperties;
 use serde_json::Value;
 
 use super::{ResolvedPlugin, Seeds};
@@ -87,9 +86,8 @@ impl ConnectionLifetime {
     fn of(connector: &ResolvedPlugin) -> Self {
         // A plugin that hasn't described itself may be one for which closing a connection does harm.
         let is_declared = connector.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable);
-        // These two can't know what kind of connections they make, so they leave it to an option.
-        let is_configured = matches!(connector.name.as_str(), "exec" | "stdio")
-            && connector.config.get("keep_unreachable") == Some(&Value::Bool(true));
+        // One that can't know what kind of connections it makes leaves that to an option.
+        let is_configured = connector.config.get("keep_unreachable") == Some(&Value::Bool(true));
 
         if is_declared || is_configured { Self::Member } else { Self::Machine }
     }
@@ -100,7 +98,8 @@ impl DesiredTopology {
     pub const MEMBERS_MAX_DEFAULT: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
 
     /// Returns a watched topology with the defaults, and with what follows from its strategy's properties.
-    pub fn new(strategy: Option<ResolvedPlugin>, properties: &StrategyProperties, seeds: Seeds) -> Self {
+    pub fn new(strategy: Option<ResolvedPlugin>, seeds: Seeds) -> Self {
+        let properties = strategy.as_ref().map(|it| it.properties.clone()).unwrap_or_default();
         Self {
             strategy,
             fingerprint: String::new(),
@@ -192,7 +191,7 @@ impl DesiredConnector {
             identity: Identity::new(topology.clone()),
             lifetime: ConnectionLifetime::of(&plugin),
             is_guarded: false,
-            is_erlang: plugin.name == "erlang",
+            is_erlang: plugin.offer.as_ref().is_some_and(|offer| offer.is_erlang),
             dials_max: Self::DIALS_MAX_DEFAULT,
             deadline: Self::DEADLINE_DEFAULT,
             retry: Backoff::CONNECT,

@@ -86,6 +86,7 @@ impl Connector for Erlang {
     const DISCONNECTS_DEAD_NODES: bool = true;
     // Otherwise, every short outage would become a netsplit, and `global` would disconnect healthy nodes too.
     const KEEPS_UNREACHABLE: bool = true;
+    const IS_ERLANG: bool = true;
 
     fn validate(config: &ErlangConfig, local: &LocalNode) -> Vec<ConfigError> {
         config.errors(local)

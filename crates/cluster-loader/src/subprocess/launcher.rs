@@ -16,7 +16,7 @@ use std::{
 
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode, StrategyProperties,
-    host::{CallDecoder, Export, HostCallbacks, InstanceArgs, PluginError, fallback_properties},
+    host::{CallDecoder, Export, HostCallbacks, InstanceArgs, PluginError},
 };
 use rustix::{
     cmsg_space,
@@ -178,10 +178,15 @@ impl Plugin for Launcher {
         })
     }
 
-    fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
+    fn properties(
+        &self,
+        name: &str,
+        config: &Value,
+        local: &LocalNode,
+    ) -> Result<StrategyProperties, PluginError> {
         let request =
             Request::Properties { name: name.to_owned(), config: config.clone(), local: local.clone() };
-        self.request(&request).unwrap_or_else(|error| fallback_properties(name, &error))
+        self.request(&request)
     }
 
     fn start(

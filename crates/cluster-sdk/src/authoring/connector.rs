@@ -77,8 +77,11 @@ pub trait Connector: Sized + 'static {
     /// Whether a connection stays open when the failure detector loses contact with its machine.
     ///
     /// By default, the daemon calls [`Connector::disconnect`] as soon as that happens, and reconnects the node later. Set
-    /// this if closing a connection costs more than waiting for it to time out, as between BEAM nodes.
+    /// this if closing a connection costs more than waiting for it to time out, as between BEAM nodes. To leave the choice to
+    /// users, give your config the boolean option `keep_unreachable` instead.
     const KEEPS_UNREACHABLE: bool = false;
+    /// Whether the connections are those of Erlang distribution. If so, members that say they take none aren't dialed.
+    const IS_ERLANG: bool = false;
 
     /// Checks the config for errors that its types can't rule out.
     #[must_use]

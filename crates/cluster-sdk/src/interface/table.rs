@@ -300,8 +300,8 @@ pub struct HostTable {
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct PluginTable {
     /// Writes a JSON list of objects with `kind`, `name`, `description`, `schema` and `diagnoses`. Connectors
-    /// also have `connections_persist`, `uses_addresses`, `tracks_local_node`, `disconnects_dead_nodes` and
-    /// `keeps_unreachable`, and the list `uses_attributes`. Strategies may have `announces_local_node`.
+    /// also have `connections_persist`, `uses_addresses`, `tracks_local_node`, `disconnects_dead_nodes`,
+    /// `keeps_unreachable` and `is_erlang`, and the list `uses_attributes`. Strategies may have `announces_local_node`.
     pub describe: unsafe extern "C" fn(sink: Sink) -> Code,
     /// Writes the errors in a config, as a JSON list of objects with `path` and `message`. If it returns anything but
     /// [`Code::OK`], it writes an error message instead.

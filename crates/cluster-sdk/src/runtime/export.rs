@@ -150,6 +150,7 @@ impl ExportDef {
                     "tracks_local_node": C::TRACKS_LOCAL_NODE,
                     "disconnects_dead_nodes": C::DISCONNECTS_DEAD_NODES,
                     "keeps_unreachable": C::KEEPS_UNREACHABLE,
+                    "is_erlang": C::IS_ERLANG,
                     "uses_attributes": C::USES_ATTRIBUTES,
                 });
                 describe::<C::Config>(ExportKind::Connector, C::NAME, capabilities)

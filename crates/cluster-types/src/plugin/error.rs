@@ -73,6 +73,14 @@ pub enum PluginError {
 #[error("instance accepts no operations: it has ended, or is not a connector")]
 pub struct NotRunning;
 
+impl PluginError {
+    /// Whether the plugin gave no answer at all, so that asking again may bring one.
+    #[must_use]
+    pub fn is_breakdown(&self) -> bool {
+        matches!(self, Self::Panicked(_) | Self::Died(_) | Self::Exhausted(_))
+    }
+}
+
 fn list(errors: &[ConfigError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -36,6 +36,9 @@ pub struct Export {
     /// Whether a connector's connections stay open when the failure detector can't reach their machines.
     #[serde(default)]
     pub keeps_unreachable: bool,
+    /// Whether a connector makes Erlang distribution connections.
+    #[serde(default)]
+    pub is_erlang: bool,
     /// The attributes that a connector connects by. A node is reconnected when one of them changes.
     #[serde(default)]
     pub uses_attributes: Vec<String>,
@@ -86,6 +89,7 @@ impl Export {
             tracks_local_node: false,
             disconnects_dead_nodes: false,
             keeps_unreachable: false,
+            is_erlang: false,
             uses_attributes: Vec::new(),
             announces_local_node: false,
             diagnoses: false,

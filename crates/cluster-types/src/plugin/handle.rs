@@ -46,9 +46,17 @@ pub trait Plugin: fmt::Debug + Send + Sync {
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError>;
 
-    /// Returns a strategy's properties. A plugin that can't tell, such as one built for ABI 2.0, has the defaults.
-    fn properties(&self, _name: &str, _config: &Value, _local: &LocalNode) -> StrategyProperties {
-        StrategyProperties::default()
+    /// Returns a strategy's properties.
+    ///
+    /// # Errors
+    /// [`PluginError`] if the plugin fails, or ignores the question, as the ABI lets it.
+    fn properties(
+        &self,
+        _name: &str,
+        _config: &Value,
+        _local: &LocalNode,
+    ) -> Result<StrategyProperties, PluginError> {
+        Ok(StrategyProperties::default())
     }
 
     /// Starts a strategy or connector. Its calls go to `host`.
@@ -86,21 +94,4 @@ pub trait Instance: fmt::Debug + Send + Sync {
     /// # Errors
     /// The instance itself, if it is still running.
     fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle>;
-}
-
-/// Returns the defaults for a strategy that didn't state its properties. The ABI lets a plugin ignore the question, so
-/// only a failure gets a warning.
-#[must_use]
-pub fn fallback_properties(strategy: &str, error: &PluginError) -> StrategyProperties {
-    let mut properties = StrategyProperties::default();
-    if matches!(error, PluginError::Panicked(_) | PluginError::Died(_) | PluginError::Exhausted(_)) {
-        // The daemon asks again after it has checked the config, and only the log can show a failure then.
-        tracing::warn!(strategy, err = %error, "cannot read a strategy's properties");
-
-        let message =
-            format!("the strategy failed to describe its source, so it's treated as a plain list: {error}");
-        let help = "reload to try again, and report it to the plugin's author if it persists";
-        properties.warnings.push(ConfigError::new("", message).with_help(help));
-    }
-    properties
 }

@@ -220,9 +220,13 @@ impl host::Plugin for LoadedPlugin {
         Self::validate(self, kind, name, config, local)
     }
 
-    fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
+    fn properties(
+        &self,
+        name: &str,
+        config: &Value,
+        local: &LocalNode,
+    ) -> Result<StrategyProperties, PluginError> {
         Self::properties(self, name, config, local)
-            .unwrap_or_else(|error| host::fallback_properties(name, &error))
     }
 
     fn start(
