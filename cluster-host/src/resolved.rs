@@ -78,6 +78,8 @@ impl ResolvedConfig {
             }
         }
 
+        registry.end_questions();
+
         // A parent process that makes its own connections, and doesn't say of which kind, may be an Erlang node.
         let has_own_connections = connectors.iter().any(|it| it.plugin.name == "stdio");
         let desired = DesiredState {

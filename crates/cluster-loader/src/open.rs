@@ -87,8 +87,8 @@ pub fn open_plugin(
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
-            let hang = registry.hang(source);
-            Ok(Arc::new(crate::subprocess::Launcher::new(program, source, isolation.process(), hang)?))
+            let questions = registry.questions(source);
+            Ok(Arc::new(crate::subprocess::Launcher::new(program, source, isolation.process(), questions)?))
         }
         None => Ok(Arc::new(crate::loader::load(source)?)),
     }

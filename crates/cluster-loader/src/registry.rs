@@ -10,8 +10,11 @@ use std::{
 };
 
 use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
+#[cfg(feature = "loader")]
 use parking_lot::Mutex;
 
+#[cfg(feature = "loader")]
+use crate::subprocess::Questions;
 use crate::{
     config::{PluginPin, PluginsConfig},
     connectors,
@@ -22,7 +25,7 @@ use crate::{
     },
     pins::Selection,
     scan::{self, DirectoryError, PluginFile},
-    source::{BuiltinPlugin, Hang, Source},
+    source::{BuiltinPlugin, Source},
 };
 
 /// The connector for a node's topologies that don't set `connect`.
@@ -70,8 +73,9 @@ pub struct PluginRegistry {
     selection: Selection,
     /// What the files supplied at earlier scans, for those that are rejected now.
     lost: Vec<LostExport>,
-    /// Whether each plugin has hung, by its path. All topologies share that until the next scan.
-    hangs: Mutex<BTreeMap<String, Arc<Hang>>>,
+    /// The questions to each isolated plugin, by its path.
+    #[cfg(feature = "loader")]
+    questions: Mutex<BTreeMap<String, Arc<Questions>>>,
     guards: Vec<Guard>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
@@ -414,9 +418,18 @@ impl PluginRegistry {
         }
     }
 
-    #[cfg_attr(not(feature = "loader"), expect(dead_code, reason = "only plugin processes can time out"))]
-    pub(crate) fn hang(&self, source: Source<'_>) -> Arc<Hang> {
-        Arc::clone(self.hangs.lock().entry(source.to_string()).or_default())
+    /// Kills the processes in which isolated plugins have answered questions. Call it when a check is over. Starting a
+    /// plugin does the same for that plugin, and a later question gets a new process.
+    pub fn end_questions(&self) {
+        #[cfg(feature = "loader")]
+        for questions in self.questions.lock().values() {
+            questions.end();
+        }
+    }
+
+    #[cfg(feature = "loader")]
+    pub(crate) fn questions(&self, source: Source<'_>) -> Arc<Questions> {
+        Arc::clone(self.questions.lock().entry(source.to_string()).or_default())
     }
 
     /// Asks the guards.

@@ -1,11 +1,8 @@
 //! Where a plugin comes from: a file, or this program.
 
-use std::{fmt, path::Path, sync::OnceLock};
+use std::{fmt, path::Path};
 
-use cluster_sdk::{
-    abi::PluginEntry,
-    host::{LoadedPlugin, PluginError},
-};
+use cluster_sdk::{abi::PluginEntry, host::LoadedPlugin};
 
 use crate::{
     error::LoadError,
@@ -41,9 +38,6 @@ pub enum Source<'a> {
     /// A plugin that is linked into this program.
     Builtin(&'a BuiltinPlugin),
 }
-
-/// Set once a plugin has left a request unanswered. Each further one would only cost the same time again.
-pub(crate) type Hang = OnceLock<PluginError>;
 
 impl<'a> Source<'a> {
     /// Returns the plugin's name, version and exports.

@@ -27,9 +27,9 @@ mod instance;
 mod launcher;
 mod limits;
 mod message;
-mod one_shot;
 mod output;
 mod process_group;
+mod questions;
 mod session;
 mod user;
 
@@ -40,7 +40,7 @@ use std::{
 
 use cluster_sdk::{abi::PluginEntry, host::PluginError};
 
-pub(crate) use self::{launcher::Launcher, limits::Limits};
+pub(crate) use self::{launcher::Launcher, limits::Limits, questions::Questions};
 
 /// The first argument of a plugin process.
 const ARGUMENT: &str = "__plugin-process";

@@ -258,6 +258,26 @@ fn long_a_plugin_that_hangs_while_it_loads_is_only_asked_once() {
 }
 
 #[test]
+fn a_plugin_is_loaded_once_for_the_check_and_once_for_each_topology() {
+    let notes = private_directory();
+    let [loads, nodes] = ["loads", "nodes"].map(|name| notes.path().join(name));
+    fs::write(&nodes, "theirs@h").unwrap();
+    let plugins = Plugins::with(&[]);
+    c_plugin::build(&plugins, &[("LIBCLUSTER_EXPORT", &hanging(&loads).replace("pause();", ""))]);
+
+    let hall = c_plugin::config(nodes.to_str().unwrap());
+    let config = hall.replace("hall", "annex") + &hall;
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_health("hall", "running", &[]);
+    host.wait_health("annex", "running", &[]);
+    assert_eq!(fs::read(&loads).unwrap().len(), 3);
+
+    // A reload that restarts nothing leaves no process behind either.
+    assert!(host.cli("reload").status.success());
+    assert_eq!((fs::read(&loads).unwrap().len(), children(&host).len()), (4, 2));
+}
+
+#[test]
 fn a_plugin_that_hangs_in_a_reload_holds_up_neither_the_status_nor_the_stop() {
     let machine = Machine::start();
     let loads = machine.data.path().join("loads");

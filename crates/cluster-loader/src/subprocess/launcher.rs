@@ -32,17 +32,12 @@ use super::{
     instance::ProcessInstance,
     limits::Limits,
     message::{Init, PluginId, Request, StartRequest, ToPlugin, to_json},
-    not_started, one_shot,
+    not_started,
+    questions::Questions,
     session::{Dispatcher, RunningProcess},
     user::User,
 };
-use crate::{
-    InstanceHandle, Plugin,
-    error::LoadError,
-    isolation::ProcessConfig,
-    loader,
-    source::{Hang, Source},
-};
+use crate::{InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, source::Source};
 
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
@@ -58,7 +53,7 @@ pub(crate) struct Launcher {
     file: Option<Arc<File>>,
     user: Option<User>,
     process: ProcessConfig,
-    hang: Arc<Hang>,
+    questions: Arc<Questions>,
 }
 
 impl Launcher {
@@ -67,7 +62,7 @@ impl Launcher {
         program: &Path,
         source: Source<'_>,
         process: ProcessConfig,
-        hang: Arc<Hang>,
+        questions: Arc<Questions>,
     ) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
             User::find(name)
@@ -82,7 +77,7 @@ impl Launcher {
             ),
         };
 
-        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process, hang })
+        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process, questions })
     }
 
     /// Prepares a process. Returns its command and its socket, which already holds the first message.
@@ -123,9 +118,9 @@ impl Launcher {
         if sent == frame.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
     }
 
-    /// Has a new process answer one request.
+    /// Has the plugin's process for questions answer one.
     fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, PluginError> {
-        one_shot::request(self.command("request"), request, &self.hang)
+        self.questions.ask(request, &self.process, || self.command("request"))
     }
 
     fn start_process(
@@ -194,6 +189,7 @@ impl Plugin for Launcher {
         start: &InstanceArgs,
         host: Arc<dyn HostCallbacks>,
     ) -> Result<InstanceHandle, PluginError> {
+        self.questions.end();
         Ok(Box::new(self.start_process(start, host).map_err(not_started)?))
     }
 }

@@ -1,0 +1,153 @@
+//! Asks an isolated plugin the questions that come before a start: what it offers, and what it makes of its options.
+//!
+//! Loading a plugin can take seconds, so one process answers all the questions of a check.
+
+use std::{
+    io::{self, Write as _},
+    os::unix::net::UnixStream,
+    process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
+};
+
+use cluster_sdk::{
+    abi::table::Code,
+    host::{PluginError, decode_error},
+};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+
+use super::{
+    describe_exit,
+    frame::{FrameReader, TO_HOST_BYTES_MAX, to_frame},
+    message::{Request, ToHost, ToPlugin, parse_json, to_json},
+    not_started,
+    process_group::ProcessGroup,
+};
+use crate::isolation::ProcessConfig;
+
+/// How long the process may stay silent.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
+
+/// The questions to one plugin, which all of its topologies share.
+#[derive(Debug, Default)]
+pub(crate) struct Questions(Mutex<State>);
+
+#[derive(Debug, Default)]
+enum State {
+    /// The next question starts a process.
+    #[default]
+    Idle,
+    /// This process has answered, and waits for the next question.
+    Open(Box<Respondent>),
+    /// A question went unanswered. Each further one would only cost the same time again.
+    Hung(PluginError),
+}
+
+/// A process that answers questions. Dropping it kills it.
+#[derive(Debug)]
+struct Respondent {
+    /// Its user and its limits. A topology with other ones needs another process.
+    config: ProcessConfig,
+    process: Child,
+    group: Option<ProcessGroup>,
+    socket: UnixStream,
+    frames: FrameReader,
+}
+
+/// Why a process is of no further use.
+enum Failure {
+    Closed,
+    Silent,
+    Garbled(String),
+}
+
+impl Questions {
+    /// Returns the plugin's response. `prepare` is called if that needs a new process. This blocks the thread.
+    pub(super) fn ask<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        config: &ProcessConfig,
+        prepare: impl FnOnce() -> io::Result<(Command, UnixStream)>,
+    ) -> Result<T, PluginError> {
+        let mut state = self.0.lock();
+        if let State::Hung(error) = &*state {
+            return Err(error.clone());
+        }
+
+        let mut respondent = match std::mem::take(&mut *state) {
+            State::Open(respondent) if respondent.config == *config => respondent,
+            _ => Box::new(prepare().and_then(|it| Respondent::start(it, config)).map_err(not_started)?),
+        };
+        match respondent.ask(request) {
+            Ok((code, body)) => {
+                *state = State::Open(respondent);
+                if code == Code::OK { parse_json(&body) } else { Err(decode_error(code, &body)) }
+            }
+            Err(Failure::Closed) => Err(PluginError::Died(describe_exit(respondent.kill()))),
+            Err(Failure::Garbled(error)) => {
+                Err(PluginError::Died(format!("the plugin process sent {error}")))
+            }
+            Err(Failure::Silent) => {
+                let message = format!("the plugin process did not respond within {RESPONSE_WITHIN:?}");
+                *state = State::Hung(PluginError::Died(message.clone()));
+                Err(PluginError::Died(message))
+            }
+        }
+    }
+
+    /// Kills the process, and forgets a hang. It doesn't wait for a question that is in flight.
+    pub(crate) fn end(&self) {
+        if let Some(mut state) = self.0.try_lock() {
+            *state = State::Idle;
+        }
+    }
+}
+
+impl Respondent {
+    fn start((mut command, socket): (Command, UnixStream), config: &ProcessConfig) -> io::Result<Self> {
+        // Set this first, because macOS refuses it once the other end is closed.
+        socket.set_read_timeout(Some(RESPONSE_WITHIN))?;
+        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        Ok(Self {
+            config: config.clone(),
+            group: Some(ProcessGroup::new(process.id())),
+            process,
+            socket,
+            frames: FrameReader::new(TO_HOST_BYTES_MAX),
+        })
+    }
+
+    fn ask(&mut self, request: &Request) -> Result<(Code, Vec<u8>), Failure> {
+        // If the process has already exited, the read will find out.
+        self.socket.write_all(&to_frame(&ToPlugin::Request(&to_json(request)))).unwrap_or_default();
+
+        loop {
+            while let Some(message) =
+                self.frames.next_message().map_err(|it| Failure::Garbled(it.to_string()))?
+            {
+                match message {
+                    ToHost::Response { code, body } => return Ok((code, body.to_vec())),
+                    ToHost::Call(_) => {}
+                }
+            }
+
+            match self.frames.receive(&self.socket) {
+                Ok(true) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(Failure::Silent),
+                Ok(false) | Err(_) => return Err(Failure::Closed),
+            }
+        }
+    }
+
+    /// Kills before reaping. A process that is already exiting keeps its own exit status.
+    fn kill(&mut self) -> io::Result<ExitStatus> {
+        self.group = None;
+        self.process.wait()
+    }
+}
+
+impl Drop for Respondent {
+    fn drop(&mut self) {
+        let _status = self.kill();
+    }
+}
