@@ -9,9 +9,10 @@ use tracing::{Instrument as _, warn};
 use super::{Engine, EngineHandle};
 use crate::{
     clock,
-    controller::{Context, Controller, FailureDetector, LocalNodeTracker, Sockets, Stop, incarnation_at},
+    controller::{Context, Controller, FailureDetector, LocalNodeTracker, Stop, incarnation_at},
     counters::Counters,
     desired::{DesiredNode, DesiredState, Sources},
+    driver::socket::Sockets,
     error::StartError,
     runtime_thread::RuntimeThread,
     writer::{EventWriter, PeerStore},

@@ -49,8 +49,8 @@ pub(crate) use self::{
 };
 pub use self::{
     failure_detector::{
-        NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SocketWatch, Sockets, UNSUPPORTED_HELP,
-        UNWATCHED_HELP, seed_addresses, test_paths,
+        NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP,
+        seed_addresses,
     },
     local_node::UpdateError,
 };

@@ -19,6 +19,7 @@ mod controller;
 mod counters;
 mod demand;
 mod desired;
+mod driver;
 mod endpoints;
 mod error;
 mod fitness;
@@ -42,8 +43,8 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SocketWatch, Sockets, Stop,
-        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, seed_addresses, test_paths,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop, UNSUPPORTED_HELP,
+        UNWATCHED_HELP, UpdateError, seed_addresses,
     },
     counters::{Counters, Tally},
     demand::Demand,
@@ -51,6 +52,10 @@ pub use self::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
         DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange,
         secrets_config, split_seeds,
+    },
+    driver::{
+        paths::test_paths,
+        socket::{SocketWatch, Sockets},
     },
     endpoints::{EndpointUpdate, current_endpoints},
     error::StartError,

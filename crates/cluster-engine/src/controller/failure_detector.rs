@@ -7,13 +7,8 @@
 mod address_tests;
 mod guard;
 mod inspection;
-mod lookups;
-mod network;
-mod paths;
 mod secrets;
 mod seeds;
-mod socket;
-mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,21 +30,23 @@ use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Fu
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
-pub use self::socket::{SocketWatch, Sockets};
 use self::{
     address_tests::{AddressTests, Outcome},
     guard::GuardRuntime,
-    lookups::Lookups,
-    network::{BATCH_DATAGRAMS_MAX, Network},
     secrets::Secrets,
     seeds::Seeds,
-    streams::test_port,
 };
-pub use self::{paths::test_paths, secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
+pub use self::{secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
 use crate::{
     clock,
     counters::Counters,
     desired::{DesiredTopology, DetectorOptions},
+    driver::{
+        lookups::Lookups,
+        network::{BATCH_DATAGRAMS_MAX, Network},
+        socket::Sockets,
+        streams::test_port,
+    },
     net::{InterfaceAddress, local_hosts, neighbor_table_warning},
     writer::PeerStore,
 };

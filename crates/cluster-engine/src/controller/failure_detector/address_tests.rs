@@ -21,9 +21,9 @@ use cluster_detector::{ADDRESSES_MAX, Detector};
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
-use super::streams::test_port;
 use crate::{
     address_problem::AddressProblem,
+    driver::streams::test_port,
     net::{InterfaceAddress, host_and_port},
 };
 

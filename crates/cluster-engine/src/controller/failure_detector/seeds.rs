@@ -12,8 +12,7 @@ use cluster_core::{Completeness, Node, NodeList, NodeName, Report, TopologyName,
 use cluster_detector::{ADVERTISE_ATTRIBUTE, Hosts, Protocol, Seed};
 use tracing::warn;
 
-use super::lookups::Lookups;
-use crate::{clock, desired::DesiredTopology, net::host_and_port};
+use crate::{clock, desired::DesiredTopology, driver::lookups::Lookups, net::host_and_port};
 
 /// How many of a source's nodes are kept as seeds. A single running one is enough.
 const NODES_MAX: usize = 256;

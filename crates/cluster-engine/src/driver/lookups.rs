@@ -10,11 +10,11 @@ const LOOKUPS_MAX: usize = 8;
 
 /// The lookups in flight.
 #[derive(Debug, Default)]
-pub(super) struct Lookups(JoinSet<(Lookup, Vec<IpAddr>)>);
+pub(crate) struct Lookups(JoinSet<(Lookup, Vec<IpAddr>)>);
 
 impl Lookups {
     /// Starts as many of the queued lookups as there is room for.
-    pub(super) fn start(&mut self, mut poll_lookup: impl FnMut() -> Option<Lookup>) {
+    pub(crate) fn start(&mut self, mut poll_lookup: impl FnMut() -> Option<Lookup>) {
         while self.0.len() < LOOKUPS_MAX
             && let Some(lookup) = poll_lookup()
         {
@@ -23,7 +23,7 @@ impl Lookups {
     }
 
     /// Waits for a lookup to finish, or returns `None` if there is none. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<(Lookup, Vec<IpAddr>)> {
+    pub(crate) async fn next(&mut self) -> Option<(Lookup, Vec<IpAddr>)> {
         self.0.join_next().await?.ok()
     }
 }
