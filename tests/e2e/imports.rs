@@ -99,6 +99,30 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
     assert_eq!(importers(&imports("crates/cluster-engine"), "controller::failure_detector::guard"), ["mod"]);
 }
 
+/// The simulation can only run the controller as long as that leaves clocks, sockets and tasks to its caller.
+#[test]
+fn the_controller_does_no_io() {
+    let engine = imports("crates/cluster-engine");
+    for module in ["driver", "clock", "platform", "writer", "runtime_thread"] {
+        let importers = importers(&engine, module);
+        assert!(!importers.iter().any(|it| it == "controller"), "the controller imports {module}");
+    }
+
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/cluster-engine/src");
+    let mut paths = vec![source.join("controller.rs"), source.join("controller")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        // A command carries a channel for its answer, which needs no runtime.
+        let text = fs::read_to_string(&path).unwrap().replace("tokio::sync::oneshot", "");
+        for forbidden in ["tokio::", "std::fs", "thread::", "Interfaces::read", "fastrand::u64", "Rng::new"] {
+            assert!(!text.contains(forbidden), "{} uses {forbidden}", path.display());
+        }
+    }
+}
+
 /// Only the daemon's `main.rs` links our strategies. Its library can't use them, because `make lint` builds it without
 /// optional dependencies.
 #[test]

@@ -21,7 +21,7 @@ use semver::Version;
 use super::backend::Backend;
 use crate::{
     clock,
-    net::{host_and_port, is_loopback_host, local_hosts},
+    net::{Interfaces, host_and_port, is_loopback_host},
     status::{PluginUse, by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
@@ -256,7 +256,7 @@ impl Checks {
         let mut others = Vec::from_iter(snapshot.members.values().filter(|it| !it.is_self && !it.is_up()));
         if is_machine_held {
             // One warning covers all of this machine's services.
-            let hosts = local_hosts();
+            let hosts = Interfaces::read().hosts;
             let is_local = |address| {
                 let (host, _port) = host_and_port(address);
                 is_loopback_host(host) || hosts.contains(host)

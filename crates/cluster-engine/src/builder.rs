@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use cluster_core::{MemberState, Membership, NodeUpdate, Snapshot, membership::MembershipOptions};
+use cluster_core::NodeUpdate;
 use tokio::sync::{mpsc, watch};
-use tracing::{Instrument as _, warn};
+use tracing::{Instrument as _, info};
 
 use super::{Engine, EngineHandle};
 use crate::{
     clock,
-    controller::{Context, Controller, FailureDetector, LocalNodeTracker, Stop, incarnation_at},
-    counters::Counters,
-    desired::{DesiredNode, DesiredState, Sources},
-    driver::socket::Sockets,
+    controller::{Controller, Earlier, NodeStart, OpenPort, Start, Stop},
+    desired::{DesiredState, Sources},
+    driver::{DetectorIo, Doorbell, Driver, Sockets},
     error::StartError,
+    net::Interfaces,
     runtime_thread::RuntimeThread,
     writer::{EventWriter, PeerStore},
 };
@@ -25,16 +25,11 @@ const COMMANDS_MAX: usize = 64;
 #[derive(Debug)]
 pub struct EngineBuilder {
     desired: DesiredState,
-    detector: Option<FailureDetector>,
+    /// `None` without a failure detector.
+    port: Option<(Sockets, OpenPort)>,
     thread: RuntimeThread,
-    counters: Arc<Counters>,
     restored: Option<Restored>,
-    incarnation: Option<u64>,
-    update: NodeUpdate,
-    hold: Option<String>,
-    machine_hold: Option<String>,
-    is_sidecar: bool,
-    is_ready: bool,
+    node: NodeStart,
 }
 
 /// What an earlier engine has left behind, besides the members in its log.
@@ -78,26 +73,13 @@ impl EngineBuilder {
     ) -> Result<Self, StartError> {
         desired.validate()?;
 
-        let counters = Arc::<Counters>::default();
-        let detector = match desired.detector.as_ref().zip(sockets) {
-            Some((options, sockets)) => {
-                Some(FailureDetector::start(options, sockets, &desired.cluster, Arc::clone(&counters))?)
-            }
-            None => None,
-        };
-        Ok(Self {
-            desired,
-            detector,
-            thread,
-            counters,
-            restored: None,
-            incarnation: None,
-            update: NodeUpdate::default(),
-            hold: None,
-            machine_hold: None,
-            is_sidecar: false,
-            is_ready: true,
-        })
+        let mut port = None;
+        if let Some((options, sockets)) = desired.detector.as_ref().zip(sockets) {
+            let open = OpenPort { address: sockets.address, secrets: options.read_secrets()? };
+            info!(address = %sockets.address, "failure detector started");
+            port = Some((sockets, open));
+        }
+        Ok(Self { desired, port, thread, restored: None, node: NodeStart::default() })
     }
 
     /// Takes over the members of an earlier engine, so that the restart causes no events.
@@ -108,85 +90,94 @@ impl EngineBuilder {
 
     /// Sets the incarnation of a node that is already running. By default, it's derived from the clock.
     #[must_use]
-    pub fn with_incarnation(self, incarnation: Option<u64>) -> Self {
-        Self { incarnation, ..self }
+    pub fn with_incarnation(mut self, incarnation: Option<u64>) -> Self {
+        self.node.incarnation = incarnation;
+        self
     }
 
     /// Repeats changes that were made to the node before a restart. They apply before the node is announced.
     #[must_use]
-    pub fn with_update(self, update: NodeUpdate) -> Self {
-        Self { update, ..self }
+    pub fn with_update(mut self, update: NodeUpdate) -> Self {
+        self.node.update = update;
+        self
     }
 
     /// Sets whether the application is independent of this process. If it is, and it passes its health check, it stays a
     /// member when the engine stops.
     #[must_use]
-    pub fn with_sidecar(self, is_sidecar: bool) -> Self {
-        Self { is_sidecar, ..self }
+    pub fn with_sidecar(mut self, is_sidecar: bool) -> Self {
+        self.node.is_sidecar = is_sidecar;
+        self
     }
 
     /// Sets the node's own hold, which the caller keeps across restarts because it outlasts the node's name and its log.
     #[must_use]
-    pub fn with_hold(self, hold: Option<String>) -> Self {
-        Self { hold, ..self }
+    pub fn with_hold(mut self, hold: Option<String>) -> Self {
+        self.node.hold = hold;
+        self
     }
 
     /// Sets the [machine's hold](EngineHandle::set_machine_hold) that the node starts with.
     #[must_use]
-    pub fn with_machine_hold(self, machine_hold: Option<String>) -> Self {
-        Self { machine_hold, ..self }
+    pub fn with_machine_hold(mut self, machine_hold: Option<String>) -> Self {
+        self.node.machine_hold = machine_hold;
+        self
     }
 
     /// Sets whether the application starts out [ready](EngineHandle::set_ready), as it does by default.
     #[must_use]
-    pub fn with_ready(self, is_ready: bool) -> Self {
-        Self { is_ready, ..self }
+    pub fn with_ready(mut self, is_ready: bool) -> Self {
+        self.node.is_ready = is_ready;
+        self
     }
 
     /// Starts the engine on its own thread, with the members that are in the log of `events`.
     pub fn start(self, events: EventWriter) -> Engine {
-        let (_, saved) = events.log().snapshot();
-        let ctx = Context {
-            mailbox: Arc::default(),
-            status: Arc::default(),
-            local_node: self.local_node(&saved),
-            meters: self.counters,
-        };
-        let options = MembershipOptions {
-            revision: saved.revision,
-            members: saved.members,
-            is_isolated: saved.is_isolated,
+        let Self { desired, port, thread, mut restored, node } = self;
+        let (sockets, port) = port.unzip();
+        let peer_store = restored.as_mut().and_then(|restored| restored.peers.take());
+        let peers = peer_store.as_ref().map(|store| store.saved());
+        let earlier =
+            restored.map(|it| Earlier { sources: it.sources, is_same_boot: it.is_same_boot, peers });
+
+        let on_thread = thread.enter();
+        let mut detector = None;
+        if let Some((options, sockets)) = desired.detector.as_ref().zip(sockets) {
+            detector = Some(DetectorIo::new(options, sockets, peer_store));
+        }
+        let cluster = desired.cluster.as_str().into();
+        let ready = watch::Sender::new(node.is_ready);
+        let doorbell = Arc::<Doorbell>::default();
+        let start = Start {
+            desired,
+            saved: events.log().snapshot().1,
+            earlier,
+            node,
+            port,
+            interfaces: Interfaces::read(),
             seed: fastrand::u64(..),
-            local: None,
+            waker: doorbell.waker(),
         };
-        let membership = Membership::new(options, clock::now());
+        let controller = Controller::new(start, clock::now());
 
         let (commands, requests) = mpsc::channel(COMMANDS_MAX);
         let handle = EngineHandle {
-            cluster: self.desired.cluster.as_str().into(),
+            cluster,
             log: events.log().clone(),
             followers: Arc::clone(&events.followers),
-            status: Arc::clone(&ctx.status),
-            counters: Arc::clone(&ctx.meters),
+            status: Arc::clone(controller.status()),
+            counters: Arc::clone(controller.counters()),
             commands,
-            ready: watch::Sender::new(self.is_ready),
+            ready,
             change_turn: Arc::default(),
         };
-
-        let on_thread = self.thread.enter();
-        let mut controller =
-            Controller::new(membership, events, ctx, self.detector, &self.desired, handle.ready.subscribe());
-        controller.apply(&self.desired);
-        if let Some(Restored { sources, peers, .. }) = self.restored {
-            controller.restore(&sources, peers);
-        }
-        controller.flush_outputs();
+        let driver = Driver::new(controller, events, doorbell, handle.ready.subscribe(), detector);
         drop(on_thread);
 
         let (stop, stopping) = watch::channel(None);
         // Otherwise, each wrapper would double the size of a large future.
-        let run = Box::pin(controller.run(requests, stop_request(stopping.clone())));
-        self.thread.run(
+        let run = Box::pin(driver.run(requests, stop_request(stopping.clone())));
+        thread.run(
             async move {
                 run.await;
                 drop(stopping);
@@ -194,51 +185,6 @@ impl EngineBuilder {
             .in_current_span(),
         );
         Engine { handle, stop }
-    }
-
-    /// Returns the local node's initial state. An application that has outlived its sidecar keeps its incarnation, so
-    /// that other nodes don't report a restart.
-    fn local_node(&self, snapshot: &Snapshot) -> LocalNodeTracker {
-        let node = self.desired.node.as_ref();
-        let is_checked = node.is_some_and(DesiredNode::is_checked);
-        let is_same_boot = self.restored.as_ref().is_none_or(|restored| restored.is_same_boot);
-
-        // A machine that was cloned or has a new address counts as a different node.
-        let saved = snapshot.local().filter(|member| node.is_none_or(|node| node.name == member.name));
-        let continued = if is_same_boot { saved } else { None };
-        let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
-        let outlasting = if !self.is_sidecar {
-            None
-        } else if self.desired.attaches() {
-            // The connector will report the incarnation, and the node has restarted only if that differs.
-            continued
-        } else if is_checked || node.is_some_and(|node| !node.roles.is_empty()) {
-            running
-        } else {
-            None
-        };
-        let known_incarnation = self.incarnation.or_else(|| outlasting?.incarnation);
-        let incarnation = known_incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall));
-
-        let mut tracker = LocalNodeTracker::new(self.desired.local_node().with_incarnation(incarnation));
-        tracker.set_ready(self.is_ready);
-        if self.is_sidecar {
-            tracker.set_sidecar();
-            if let Some(saved) = continued {
-                tracker.restore(saved);
-            }
-        }
-        if is_checked {
-            tracker.await_check(running.is_some());
-        }
-        if self.update != NodeUpdate::default()
-            && let Err(error) = tracker.update(self.update.clone())
-        {
-            warn!(err = %error, "earlier changes of the local node are ignored");
-        }
-        tracker.set_hold(self.hold.clone());
-        tracker.set_machine_hold(self.machine_hold.clone());
-        tracker
     }
 }
 

@@ -1,13 +1,10 @@
 //! The interface to health checks, for an application that runs in another process.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt};
 
 use cluster_core::Reason;
 use futures_util::future::BoxFuture;
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, watch};
 
 use crate::identity::Identity;
 
@@ -78,35 +75,4 @@ pub struct Application {
     pub draining: Draining,
     /// The sockets that it listened on while draining.
     pub sockets: BTreeSet<u64>,
-}
-
-/// A running check. Dropping it stops the check.
-#[derive(Debug)]
-pub(crate) struct Checker {
-    pub(crate) check: Arc<dyn HealthCheck>,
-    events: mpsc::Receiver<CheckEvent>,
-    application: watch::Sender<Application>,
-    _task: JoinSet<()>,
-}
-
-impl Checker {
-    pub(crate) fn start(check: Arc<dyn HealthCheck>, application: Application) -> Self {
-        let (sender, events) = mpsc::channel(1);
-        let mut task = JoinSet::new();
-        let (application, receiver) = watch::channel(application);
-        task.spawn(check.run(receiver, sender));
-        Self { check, events, application, _task: task }
-    }
-
-    /// Tells the check about a drain. Each request triggers a check right away, so that a restart that
-    /// happened before the request isn't noticed later and taken as the end of the drain.
-    pub(crate) fn set_draining(&self, application: Application) {
-        let draining = application.draining;
-        self.application.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
-    }
-
-    /// Waits for the next event. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<CheckEvent> {
-        self.events.recv().await
-    }
 }

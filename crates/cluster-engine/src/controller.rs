@@ -1,271 +1,302 @@
-//! The controller owns the membership. It handles plugin events, timeouts and commands one at a time, and
-//! carries out the results: operations for the connectors, and events for the log.
+//! The controller makes all of a node's decisions, and does no I/O. It owns the membership, the failure detector, the
+//! local node and the plugins' instances.
 //!
 //! ```text
-//! plugins ──► callbacks ──► mailbox ──► Controller ──► Membership ──► operations ──► connectors
-//! EngineHandle ─► Command ─────────────────┤               └──────► events ──► EventWriter
-//! failure detector, check ─────────────────┘
+//! driver, or simulation ── Input ──► Controller ── Output ──► event log, checks, datagrams, lookups
+//!                                      │      ▲
+//!                     Plugin, Instance ▼      │ callbacks, mailbox
+//!                             strategies and connectors
 //! ```
 
 mod active;
 mod apply;
 mod callbacks;
+mod checks;
 mod commands;
 mod context;
 mod event_log;
 mod failure_detector;
+mod input;
 mod instance;
 mod local_node;
 mod mailbox;
 mod operations;
+mod output;
+mod plugins;
+mod shutdown;
 mod spec;
+mod stage;
+mod start;
 
 use std::{
-    collections::BTreeMap,
-    pin::{Pin, pin},
-    time::{Duration, Instant},
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Instant,
 };
 
-use cluster_core::{
-    Health, Membership, Now, Report, TopologyName, View,
-    membership::{ConnectorId, ConnectorInput},
-};
-use cluster_types::{ExportKind, LocalNode, LocalReport, StopReason, plugin::InstanceStatus};
-use futures_util::future::Either;
-use tokio::sync::{mpsc, watch};
-use tracing::{debug, info, warn};
+use cluster_core::{Membership, Now, TopologyName, membership::MembershipOptions};
+use cluster_detector::{Finding, Protocol};
+use cluster_types::LocalNode;
+use tracing::{info, warn};
 
 use self::{
-    active::ActiveState,
-    instance::{STOP_MAX, SupervisedInstance, health_for_exit},
-    mailbox::InstanceEvent,
-    spec::InstanceId,
-};
-pub(crate) use self::{
-    commands::Command,
-    context::Context,
-    failure_detector::FailureDetector,
-    local_node::{LocalNodeTracker, incarnation_at},
+    active::ActiveState, context::Context, failure_detector::FailureDetector, instance::SupervisedInstance,
+    mailbox::Mailbox, spec::InstanceId, stage::Stage,
 };
 pub use self::{
     failure_detector::{
         NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP,
         seed_addresses,
     },
+    input::{AddressOutcome, Command, DetectorInput, Input, Stop},
     local_node::UpdateError,
+    output::{AddressTest, DetectorOutput, HostLookup, Output, Peers},
+    start::{Earlier, NodeStart, OpenPort, Start},
 };
-use crate::{
-    check::{CheckEvent, Checker},
-    clock,
-    desired::{DesiredState, Sources},
-    fitness::Sign,
-    net::local_hosts,
-    restart::{ExitReason, RestartDecision},
-    roles::{RoleChecker, RoleEvent, RoleResult},
-    writer::{EventWriter, PeerStore},
-};
+use crate::{check::HealthCheck, counters::Counters, roles::RoleChecks, status::SharedStatus};
 
 /// Advice for a daemon that can't reach any other member.
 pub const ISOLATED_HELP: &str =
     "no other member answers, so this machine may be cut off, or is the last survivor; check its network";
 
-/// The shortest time between two reads of this machine's addresses.
-const LOCAL_HOSTS_INTERVAL: Duration = Duration::from_secs(5);
-
-/// What the other nodes are told when the engine stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stop {
-    /// The node leaves if it exits with the engine, is about to exit, or fails a final check.
-    Automatic,
-    /// The node leaves no matter what.
-    Leave,
-    /// Nothing is announced.
-    Restart,
-}
-
-/// The task that owns the membership and runs the plugins.
+/// One node, as a state machine. The engine's driver and the simulation both run it.
+///
+/// 1. Pass in whatever happens with [`Controller::handle`]. The plugins start with the first [`Input::Timeout`].
+/// 2. After any number of inputs, drain [`Controller::poll_output`].
+/// 3. At the time of [`Controller::poll_timeout`], pass in [`Input::Timeout`].
 #[derive(Debug)]
-pub(crate) struct Controller {
+pub struct Controller {
     membership: Membership,
-    events: EventWriter,
     instances: BTreeMap<InstanceId, SupervisedInstance>,
     /// Topologies that have only seeds, and have yet to be started.
     due_without_strategy: Vec<TopologyName>,
     ctx: Context,
     random: fastrand::Rng,
     active: ActiveState,
-    /// Whether the application says that it's ready. Unlike a command, this can be set without waiting.
-    ready: watch::Receiver<bool>,
+    /// `None` if there is none, and once the node has begun to stop.
     detector: Option<FailureDetector>,
-    checker: Option<Checker>,
-    role_checker: Option<RoleChecker>,
-    /// When to read this machine's addresses again.
-    local_hosts_due: Option<Instant>,
+    /// The health check that is running.
+    check: Option<Arc<dyn HealthCheck>>,
+    /// The role checks that are running.
+    role_checks: RoleChecks,
     /// Instances that are stopping for good, each with the time when we stop waiting for it.
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
     /// Whether the daemon was isolated when the events were last published.
     is_isolated: bool,
-    /// Whether the instances are being stopped, so that one that exits must not be restarted.
-    is_shutting_down: bool,
+    stage: Stage,
     /// The total number of instance starts, which gives each start its serial number.
     starts: u64,
+    outputs: VecDeque<Output>,
+    /// Whether the membership may have something to publish. Most datagrams change nothing, and mustn't pay for that.
+    has_changed: bool,
+    /// The earliest deadline apart from the failure detector's, as of the last publication.
+    due: Option<Instant>,
 }
 
 impl Controller {
-    /// Creates a controller without topologies.
-    pub(crate) fn new(
-        membership: Membership,
-        events: EventWriter,
-        mut ctx: Context,
-        detector: Option<FailureDetector>,
-        desired: &DesiredState,
-        ready: watch::Receiver<bool>,
-    ) -> Self {
-        ctx.local_node.local.detector_port = detector.as_ref().map(|detector| detector.public_port);
-        Self {
-            membership,
-            events,
+    /// Creates a controller that has applied its first state, and has restored its members.
+    pub fn new(start: Start, now: Now) -> Self {
+        let mut local_node = start.local_node(now.wall);
+        let Start { desired, saved, earlier, port, interfaces, seed, waker, .. } = start;
+        let mut random = fastrand::Rng::with_seed(seed);
+        let meters = Arc::<Counters>::default();
+
+        let mut detector = None;
+        if let Some((options, port)) = desired.detector.as_ref().zip(port) {
+            let meters = Arc::clone(&meters);
+            detector =
+                Some(FailureDetector::new(options, port, &desired.cluster, &mut random, meters, now.instant));
+        }
+        local_node.local.detector_port = detector.as_ref().map(|detector| detector.public_port);
+
+        let options = MembershipOptions {
+            revision: saved.revision,
+            members: saved.members,
+            is_isolated: saved.is_isolated,
+            seed: random.u64(..),
+            local: None,
+        };
+        let mut controller = Self {
+            membership: Membership::new(options, now),
             instances: BTreeMap::new(),
             due_without_strategy: Vec::new(),
-            ctx,
-            random: fastrand::Rng::new(),
-            active: ActiveState::before(desired),
-            ready,
+            ctx: Context {
+                mailbox: Arc::new(Mailbox::new(waker)),
+                status: Arc::default(),
+                local_node,
+                meters,
+            },
+            random,
+            active: ActiveState::before(&desired),
             detector,
-            checker: None,
-            role_checker: None,
-            local_hosts_due: None,
+            check: None,
+            role_checks: RoleChecks::new(),
             stopping: Vec::new(),
             published_local: LocalNode::default(),
             is_isolated: false,
-            is_shutting_down: false,
+            stage: Stage::Running,
             starts: 0,
-        }
-    }
-
-    /// Runs until `stop` is ready, then stops all instances.
-    pub(crate) async fn run(
-        mut self,
-        mut commands: mpsc::Receiver<Command>,
-        stop: impl Future<Output = Stop> + Send,
-    ) {
-        let stop = self.run_until(&mut commands, pin!(stop)).await;
-        let reason = match stop {
-            Stop::Restart => StopReason::Restart,
-            Stop::Leave => StopReason::Leave,
-            Stop::Automatic => self.stop_reason(&mut commands).await,
+            outputs: VecDeque::new(),
+            has_changed: true,
+            due: None,
         };
 
-        // The detector doesn't run from here on. Close its port, so that we don't look frozen to the others.
-        let mut detector = self.detector.take();
-        let saving_peers = detector.as_mut().and_then(FailureDetector::save_peers);
+        if let Some(detector) = &mut controller.detector {
+            detector.set_interfaces(&interfaces, now.instant);
+        }
+        controller.apply(&desired, now);
+        controller.membership.set_local_hosts(interfaces.hosts, now);
+        if let Some(earlier) = earlier {
+            controller.restore(earlier, now);
+        }
+        controller
+    }
 
-        if reason == StopReason::Leave {
-            // Strategies that only list nodes have no leave message, so the detector sends one.
-            if let Some(detector) = detector {
-                detector.leave().await;
-            }
-            self.ctx.local_node.leave();
-            self.publish_local_node();
-            self.flush_outputs();
-        } else {
-            drop(detector);
+    /// Handles an input.
+    pub fn handle(&mut self, input: Input<'_>, now: Now) {
+        if let Some(detector) = self.detector_mut() {
+            detector.wake();
+        }
+        if self.is_stopping() {
+            return self.handle_while_stopping(input, now);
         }
 
-        self.is_shutting_down = true;
-        self.stop_instances(ExportKind::Strategy, reason).await;
-        // Connectors are always told `Leave`, because `Restart` would promise them a successor in this daemon.
-        self.stop_instances(ExportKind::Connector, StopReason::Leave).await;
-        self.events.close().await;
-        if let Some(saving) = saving_peers {
-            let _ended = saving.await;
+        match input {
+            Input::Detector(input) => return self.on_detector_input(input, now),
+            Input::Timeout => {
+                if let Some(detector) = &mut self.detector {
+                    detector.handle_timeout(now.instant);
+                }
+                return self.handle_deadlines(now);
+            }
+            Input::Plugins => self.drain_mailbox(now),
+            Input::Command(command) => self.on_command(command, now),
+            Input::Ready(is_ready) => self.ctx.local_node.set_ready(is_ready),
+            Input::Check(event) => self.on_check_event(event, now),
+            Input::LastCheck(has_passed) => self.on_last_check(has_passed, now),
+            Input::Role(result) => self.on_role_result(result, now),
+            Input::Paused => self.on_pause(now),
+            Input::Interfaces(interfaces) => {
+                if let Some(detector) = &mut self.detector {
+                    detector.set_interfaces(&interfaces, now.instant);
+                }
+                self.membership.set_local_hosts(interfaces.hosts, now);
+            }
+            Input::Stop(how) => self.on_stop(how, now),
+        }
+
+        self.has_changed = true;
+        if !self.is_stopping() {
+            self.start_due(now);
         }
     }
 
-    /// Handles all inputs until `end` is ready.
-    async fn run_until(
-        &mut self,
-        commands: &mut mpsc::Receiver<Command>,
-        mut end: Pin<&mut (dyn Future<Output = Stop> + Send)>,
-    ) -> Stop {
+    /// Returns the next piece of work, or `None` until there is another input.
+    pub fn poll_output(&mut self, now: Now) -> Option<Output> {
+        self.poll_observed(now, |_| {})
+    }
+
+    /// Like [`Self::poll_output`], but shows each of the failure detector's findings before the membership gets it.
+    pub fn poll_observed(&mut self, now: Now, mut observe: impl FnMut(&Finding)) -> Option<Output> {
         loop {
-            self.start_due();
-            self.flush_outputs();
+            if let Some(output) = self.outputs.pop_front() {
+                return Some(output);
+            }
+            // Datagrams go out first, since other daemons are timing them.
+            if let Some(output) = self.detector_mut().and_then(|detector| detector.poll_output(now.instant)) {
+                return Some(Output::Detector(output));
+            }
 
-            let due = self.next_due();
-            tokio::select! {
-                stop = &mut end => return stop,
-                () = self.ctx.mailbox.notified() => self.drain_mailbox(),
-                Some(command) = commands.recv() => self.on_command(command),
-                () = clock::sleep_until(due) => self.on_timeout(),
-                // `flush_outputs` reads the new value.
-                Ok(()) = self.ready.changed() => {}
-                Some(input) = operations::roles_or_detector(&mut self.role_checker, &mut self.detector) => match input {
-                    Either::Left(event) => self.on_role_event(event),
-                    Either::Right(results) => self.on_detector_results(results),
-                },
-                Some(event) = async { self.checker.as_mut()?.next().await } => self.on_check_event(event),
+            self.apply_findings(now, &mut observe);
+            if std::mem::take(&mut self.has_changed) {
+                self.publish(now);
+                continue;
+            }
+            if !self.continue_stopping(now) {
+                return None;
             }
         }
     }
 
-    fn on_check_event(&mut self, event: CheckEvent) {
-        let is_configured = self.checker.as_ref().is_some_and(|it| it.check.decides_health());
-        self.ctx.local_node.handle_check(event, is_configured);
-        self.publish_local_node();
-    }
-
-    /// Decides whether the node leaves with the daemon. If nothing else settles that, a final check does.
-    async fn stop_reason(&mut self, commands: &mut mpsc::Receiver<Command>) -> StopReason {
-        if self.is_node_leaving() {
-            return StopReason::Leave;
+    /// Returns when [`Input::Timeout`] is due. Drain [`Self::poll_output`] first.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        if self.is_stopping() {
+            return self.stage.deadline();
         }
-        // Dropping the checker stops the periodic checks.
-        let Some(check) = self.checker.take().map(|checker| checker.check) else {
-            return StopReason::Restart;
-        };
-
-        // Keep serving while the check runs, so that the daemon still answers pings and commands.
-        let verdict = async { if check.passes_last_check().await { Stop::Restart } else { Stop::Leave } };
-        let has_failed = self.run_until(commands, pin!(verdict)).await == Stop::Leave;
-
-        // The node may also have started to leave in the meantime.
-        if has_failed || self.is_node_leaving() { StopReason::Leave } else { StopReason::Restart }
+        let of_detector = self.detector.as_ref().map(|detector| detector.protocol.poll_timeout());
+        self.due.into_iter().chain(of_detector).min()
     }
 
-    fn is_node_leaving(&self) -> bool {
-        self.membership.is_terminating() || self.ctx.local_node.stop_reason() == StopReason::Leave
+    /// Whether the node has begun to stop, after its last check. Commands and checks no longer count then.
+    pub fn is_stopping(&self) -> bool {
+        !matches!(self.stage, Stage::Running | Stage::LastCheck)
     }
 
-    /// Restores the members from before the restart. Call this after applying the configuration, and before
-    /// the first instance starts.
-    pub(crate) fn restore(&mut self, restored: &Sources, peers: Option<Box<dyn PeerStore>>) {
-        let now = clock::now();
+    /// Returns the failure detector's protocol, until its port is closed.
+    pub fn protocol(&self) -> Option<&Protocol> {
+        let detector = self.stage.detector().or(self.detector.as_ref())?;
+        Some(&detector.protocol)
+    }
+
+    pub(crate) fn status(&self) -> &Arc<SharedStatus> {
+        &self.ctx.status
+    }
+
+    pub(crate) fn counters(&self) -> &Arc<Counters> {
+        &self.ctx.meters
+    }
+
+    fn detector_mut(&mut self) -> Option<&mut FailureDetector> {
+        self.stage.detector_mut().or(self.detector.as_mut())
+    }
+
+    /// Takes over the members from before the restart. The first state has been applied, but no instance has started.
+    fn restore(&mut self, earlier: Earlier, now: Now) {
         let sources = self.active.desired.sources();
-        self.update_local_hosts(now);
-        self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
+        self.membership.restore(earlier.sources.keys(), self.ctx.local_node.is_expected(), now);
 
         // A topology's source may have been changed while the daemon was down.
-        for (topology, source) in restored {
+        for (topology, source) in &earlier.sources {
             if sources.get(topology).is_some_and(|current| current != source) {
                 self.membership.replace_source(topology, now);
             }
         }
 
-        if let (Some(detector), Some(peers)) = (&mut self.detector, peers) {
-            detector.restore_peers(peers);
+        if let (Some(detector), Some(peers)) = (&mut self.detector, earlier.peers) {
+            detector.restore_peers(peers, now.instant);
         }
-
-        self.events.publish_restored(self.membership.snapshot());
+        self.outputs.push_back(Output::PublishRestored(self.membership.snapshot()));
     }
 
-    fn update_local_hosts(&mut self, now: Now) {
-        if self.local_hosts_due.is_none_or(|due| due <= now.instant) {
-            self.local_hosts_due = Some(now.instant + LOCAL_HOSTS_INTERVAL);
-            self.membership.set_local_hosts(local_hosts(), now);
+    fn on_detector_input(&mut self, input: DetectorInput<'_>, now: Now) {
+        let is_backlog = matches!(input, DetectorInput::Backlog(_));
+        let Some(detector) = &mut self.detector else { return };
+        if let Some((node, tested)) = detector.handle(input, now.instant) {
+            self.on_tested_hosts(&node, &tested, now);
         }
+        // A flood only holds up the detector's own deadlines.
+        if is_backlog {
+            self.handle_deadlines(now);
+        }
+    }
+
+    fn handle_deadlines(&mut self, now: Now) {
+        if self.due.is_none_or(|due| due > now.instant) && self.due_without_strategy.is_empty() {
+            return;
+        }
+
+        self.membership.handle_timeout(now);
+        self.remove_due(now);
+        for (instance, _) in self.stopping.extract_if(.., |(_, until)| *until <= now.instant) {
+            warn!(
+                instance = instance.spec.label(),
+                "instance did not stop in time; no longer waiting for it"
+            );
+        }
+        self.start_due(now);
+        self.has_changed = true;
     }
 
     fn next_due(&self) -> Option<Instant> {
@@ -275,214 +306,12 @@ impl Controller {
         own.chain(self.membership.poll_timeout()).min()
     }
 
-    fn on_timeout(&mut self) {
-        let now = clock::now();
-        self.membership.handle_timeout(now);
-        self.remove_due();
-
-        let late = self.stopping.extract_if(.., |(_, until)| *until <= now.instant);
-        for (instance, _) in late {
-            warn!(
-                instance = instance.spec.label(),
-                "instance did not stop in time; no longer waiting for it"
-            );
-        }
-    }
-
-    /// Starts the instances that are due.
-    fn start_due(&mut self) {
-        let now = clock::now();
-        let mut failed = Vec::new();
-
-        // Connectors sort last but start first, because they're needed as soon as a node is known.
-        for instance in self.instances.values_mut().rev() {
-            if instance.due().is_none_or(|due| due > now.instant) {
-                continue;
-            }
-
-            self.starts += 1;
-            let started = instance.start(&self.ctx, self.starts, now.instant);
-            match (&instance.spec.id, started) {
-                (InstanceId::Strategy(topology), Ok(())) => {
-                    self.membership.strategy_started(topology, now);
-                    self.membership.set_health(topology, Health::Starting, None, now);
-                    debug!(%topology, strategy = instance.spec.plugin.name, "strategy started");
-                }
-                (InstanceId::Connector(id), Ok(())) => {
-                    self.membership.handle_connector(*id, ConnectorInput::Started, now);
-                    debug!(connector = instance.spec.plugin.name, "connector started");
-                }
-                (id, Err(exit)) => failed.push((id.clone(), exit)),
-            }
-        }
-
-        for (id, exit) in failed {
-            self.on_exit(&id, &exit);
-        }
-
-        // To the membership, such a topology looks like one with `seeds = true`, whose reports have no nodes.
-        for topology in std::mem::take(&mut self.due_without_strategy) {
-            self.membership.strategy_started(&topology, now);
-            self.membership.set_health(&topology, Health::Running, None, now);
-            self.on_report(&topology, Report::Reset(View::partial([])));
-        }
-    }
-
-    /// Handles everything that was waiting in the mailbox.
-    fn drain_mailbox(&mut self) {
-        let drained = self.ctx.mailbox.drain();
-        for (topology, pending) in drained.reports {
-            let id = InstanceId::Strategy(topology.clone());
-            if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
-                self.on_sign(&id, pending.sign());
-                for report in pending.reports {
-                    self.on_report(&topology, report);
-                }
-            }
-        }
-
-        for (start, event) in drained.events {
-            let has_exited = matches!(event, InstanceEvent::Exited(_));
-            match self.instances.values_mut().find(|instance| instance.is_live(start)) {
-                Some(instance) if has_exited && self.is_shutting_down => instance.detach(),
-                Some(instance) if instance.is_current(start) => {
-                    let id = instance.spec.id.clone();
-                    self.on_instance_event(&id, event);
-                }
-                // An instance that is being replaced has exited, so its successor can start early.
-                Some(instance) if has_exited => instance.on_replaced_exit(clock::now().instant),
-                // An instance that a reload removed.
-                None if has_exited => self.stopping.retain(|(instance, _)| !instance.is_live(start)),
-                // A late event from an earlier start.
-                _ => {}
-            }
-        }
-
-        // One of these reports may be what a pending removal was waiting for.
-        self.remove_due();
-        if drained.dropped > 0 {
-            warn!(
-                dropped = drained.dropped,
-                "connectors report too many connection changes; some were dropped"
-            );
-        }
-    }
-
-    fn on_report(&mut self, topology: &TopologyName, mut report: Report) {
-        if let Some(detector) = &mut self.detector {
-            detector.handle_report(topology, &mut report);
-        }
-        // The topology's status explains why any nodes were refused.
-        let refused = self.membership.handle_report(topology, report, clock::now());
-        let has_accepted_all = refused == Ok(0);
-        self.ctx.status.record_view(topology, has_accepted_all);
-    }
-
-    fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent) {
-        if let Some(sign) = event.sign(id) {
-            self.on_sign(id, sign);
-        }
-
-        let now = clock::now();
-        match (id, event) {
-            // Counters travel with the health, so `Starting` only means that a strategy has counted something before
-            // it had a health to report. The other two events only make sense for connectors.
-            (
-                InstanceId::Strategy(_),
-                InstanceEvent::Status(InstanceStatus { health: Health::Starting, .. })
-                | InstanceEvent::Connector(_)
-                | InstanceEvent::Local(_),
-            ) => {}
-            (InstanceId::Strategy(topology), InstanceEvent::Status(status)) => {
-                let InstanceStatus { health, reason, is_failing, .. } = status;
-                self.membership.set_failing(topology, is_failing, now);
-                self.ctx.status.record_health(topology, health, reason.as_ref());
-                // The reason still shows, as a note.
-                let is_harmless = health == Health::Degraded && self.active.is_strategy_optional(topology);
-                self.membership.set_health(
-                    topology,
-                    if is_harmless { Health::Running } else { health },
-                    reason,
-                    now,
-                );
-            }
-            (
-                InstanceId::Connector(connector),
-                InstanceEvent::Status(InstanceStatus { health, reason, .. }),
-            ) => {
-                let problem = if matches!(health, Health::Degraded | Health::Denied) {
-                    Some((health, reason.unwrap_or_else(|| "the connector gave no reason".into())))
-                } else {
-                    None
-                };
-                self.membership.handle_connector(*connector, ConnectorInput::Health(problem), now);
-            }
-            (InstanceId::Connector(connector), InstanceEvent::Local(report)) => {
-                self.on_local_report(*connector, report);
-            }
-            (InstanceId::Connector(connector), InstanceEvent::Connector(input)) => {
-                if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
-                    (&mut self.detector, &input)
-                {
-                    // The node has connected, so cancel any dial that `disconnect_after` is holding back.
-                    detector.protocol.end_wait(node);
-                }
-                self.membership.handle_connector(*connector, input, now);
-            }
-            (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit),
-        }
-    }
-
-    fn on_sign(&mut self, id: &InstanceId, sign: Sign) {
-        let Some(instance) = self.instances.get_mut(id) else { return };
-        let before = instance.fitness;
-        instance.fitness = before.after(sign, clock::now().instant);
-
-        if instance.fitness != before {
-            self.publish_fitness();
-        }
-    }
-
-    /// Tells other threads how fit each topology's strategy and connector are.
-    fn publish_fitness(&self) {
-        let mut fitness = Vec::new();
-        for instance in self.instances.values() {
-            fitness
-                .extend(instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.fitness)));
-        }
-        self.ctx.status.set_fitness(fitness);
-    }
-
-    fn on_role_event(&mut self, event: RoleEvent) {
-        let tracker = &mut self.ctx.local_node;
-        match event {
-            RoleEvent::Result(RoleResult { role, is_held }) => tracker.handle_role(role, is_held),
-            // New checks replace those that began before the pause, and their first results bring the roles back.
-            RoleEvent::Paused => {
-                warn!("daemon was paused; its roles are withdrawn until they are checked again");
-                let checks = self.role_checker.take().map(|checker| checker.checks).unwrap_or_default();
-                self.role_checker = Some(RoleChecker::start(checks.clone(), |role| tracker.has_held(role)));
-                for role in checks.into_keys() {
-                    tracker.handle_role(role, false);
-                }
-            }
-        }
-        self.publish_local_node();
-    }
-
-    /// Handles a connector's report about the local node.
-    fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport) {
-        self.ctx.local_node.on_report(connector, report);
-        self.publish_local_node();
-    }
-
     /// Passes any change of the local node on to the membership, the plugins and the failure detector.
-    fn publish_local_node(&mut self) {
-        let now = clock::now();
+    fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
         self.membership.set_local_state(tracker.state());
-        if let Some(checker) = &self.checker {
-            checker.set_draining(tracker.application());
+        if self.check.is_some() {
+            self.outputs.push_back(Output::UpdateCheck(tracker.application()));
         }
 
         let absence = tracker.absence();
@@ -507,64 +336,17 @@ impl Controller {
         }
 
         match (&mut self.detector, tracker.description()) {
-            (Some(detector), Some(local)) => detector.set_local(local),
-            (Some(detector), None) if tracker.is_watcher() => detector.set_watcher(),
+            (Some(detector), Some(local)) => detector.protocol.set_local(local, now.instant),
+            (Some(detector), None) if tracker.is_watcher() => detector.set_watcher(now.instant),
             _ => {}
         }
     }
 
-    /// Handles an instance's exit, or a failed start.
-    fn on_exit(&mut self, id: &InstanceId, exit: &ExitReason) {
-        let now = clock::now();
-        let random = self.random.f64();
-        let Some(instance) = self.instances.get_mut(id) else {
-            return;
-        };
-
-        let decision = instance.on_exit(exit, now.instant, random);
-        let (health, reason) = health_for_exit(exit, &decision, now.instant);
-        debug!(instance = instance.spec.label(), %reason, "instance exited");
-
-        match id {
-            InstanceId::Strategy(topology) => {
-                if matches!(decision, RestartDecision::RestartAt(_)) {
-                    self.ctx.status.record_restarts(topology, instance.restarts.count);
-                }
-                if *exit != ExitReason::Finished {
-                    self.ctx.status.record_failure(topology);
-                }
-                self.membership.strategy_stopped(topology, now);
-                self.membership.set_health(topology, health, Some(reason), now);
-            }
-            InstanceId::Connector(connector) => {
-                self.ctx.meters.connector_restarted(&instance.spec.plugin.name);
-
-                // If this connector was our view of the local node, we can't vouch for the node any more.
-                let down = LocalReport::Down(reason.clone().context("the node's connector is not running"));
-                self.membership.handle_connector(*connector, ConnectorInput::Stopped { reason }, now);
-                self.on_local_report(*connector, down);
-            }
-        }
-    }
-
-    /// Stops an instance for good. The node itself keeps running, so nothing is announced.
-    fn stop_instance(&mut self, id: &InstanceId, now: Now) {
-        if let Some(mut instance) = self.instances.remove(id) {
-            instance.stop(StopReason::Restart);
-            if instance.is_running() {
-                self.stopping.push((instance, now.instant + STOP_MAX));
-            }
-            self.publish_fitness();
-        }
-    }
-
     /// Carries out the membership's effects until there are none left, and then publishes its events.
-    pub(crate) fn flush_outputs(&mut self) {
-        self.update_local_hosts(clock::now());
-        self.ctx.local_node.set_ready(*self.ready.borrow_and_update());
+    fn publish(&mut self, now: Now) {
         self.ctx.local_node.local.monitored = self.membership.is_monitored();
         if self.published_local != *self.ctx.local_node.local() {
-            self.publish_local_node();
+            self.publish_local_node(now);
         }
 
         // An operation that fails on the spot can lead to further effects.
@@ -574,7 +356,7 @@ impl Controller {
                 break;
             }
             for effect in effects {
-                self.execute(effect);
+                self.execute(effect, now);
             }
         }
 
@@ -588,9 +370,10 @@ impl Controller {
 
         let confirmations = self.membership.take_confirmations();
         if let Some(detector) = &mut self.detector {
-            detector.follow(&events, &snapshot, &self.membership);
+            detector.wake();
+            detector.follow(&events, &snapshot, &self.membership, now.instant);
             for name in &confirmations {
-                detector.protocol.confirm(name, clock::now().instant);
+                detector.protocol.confirm(name, now.instant);
             }
         }
 
@@ -602,28 +385,7 @@ impl Controller {
                 info!("daemon no longer isolated");
             }
         }
-        self.events.publish(events, snapshot);
-    }
-
-    /// Stops the strategies or the connectors, and waits up to [`STOP_MAX`] for them to exit.
-    async fn stop_instances(&mut self, kind: ExportKind, reason: StopReason) {
-        let deadline = clock::now().instant + STOP_MAX;
-        for instance in self.instances.values_mut().filter(|it| it.spec.plugin.kind == kind) {
-            instance.stop(reason);
-        }
-
-        let is_awaited = |it: &SupervisedInstance| it.spec.plugin.kind == kind && it.is_running();
-        while self.instances.values().any(is_awaited) {
-            tokio::select! {
-                () = self.ctx.mailbox.notified() => self.drain_mailbox(),
-                () = clock::sleep_until(Some(deadline)) => break,
-            }
-            self.flush_outputs();
-        }
-
-        for instance in self.instances.values_mut().filter(|it| is_awaited(it)) {
-            warn!(instance = instance.spec.label(), "instance did not stop in time; exiting without it");
-            instance.detach();
-        }
+        self.outputs.push_back(Output::Publish(events, snapshot));
+        self.due = self.next_due();
     }
 }

@@ -15,7 +15,7 @@ use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 use crate::{
-    clock::Timer,
+    clock::{self, Timer},
     controller::{Command, UpdateError},
     counters::Counters,
     desired::DesiredState,
@@ -95,7 +95,7 @@ impl EngineHandle {
     /// Returns the topologies whose strategy or connector hasn't shown that it runs, because it's still starting, was
     /// refused, exits or hangs. A strategy runs once it has sent a report or a status, even an error.
     pub fn topologies_without_plugin(&self) -> BTreeSet<TopologyName> {
-        self.status.without_plugin()
+        self.status.without_plugin(clock::now().instant)
     }
 
     /// Returns the counters, for metrics.

@@ -1,10 +1,12 @@
 #![doc = include_str!("../README.md")]
 //!
 //! ```text
-//! DesiredState ──► EngineBuilder ──► Engine ──► EventWriter ──► EventLog ──► subscribers, EventStore
-//!                       ▲              ▲
-//!                    Restored     EngineHandle: a new DesiredState, changes to the node, questions
+//! DesiredState ──► EngineBuilder ──► driver ◄──► Controller ◄──► strategies and connectors
+//!                       ▲            ▲  └──► EventWriter ──► EventLog ──► subscribers, EventStore
+//!                    Restored   EngineHandle: a new DesiredState, changes to the node, questions
 //! ```
+//!
+//! The [`controller`] makes all decisions and does no I/O. The driver runs it on a thread of its own.
 //!
 //! The engine opens no file except for its secrets. Saved state comes in as values, and goes out through [`EventStore`] and
 //! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
@@ -15,7 +17,7 @@ mod address_problem;
 mod builder;
 mod check;
 pub mod clock;
-mod controller;
+pub mod controller;
 mod counters;
 mod demand;
 mod desired;
@@ -53,10 +55,7 @@ pub use self::{
         DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange,
         secrets_config, split_seeds,
     },
-    driver::{
-        paths::test_paths,
-        socket::{SocketWatch, Sockets},
-    },
+    driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},
     error::StartError,
     handle::EngineHandle,

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::SystemTime,
+    time::{Instant, SystemTime},
 };
 
 use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 
 use crate::{
     check::HealthCheck,
-    clock,
     desired::{DesiredTopology, ResolvedPlugin},
     fitness::Fitness,
 };
@@ -97,8 +96,7 @@ impl SharedStatus {
     }
 
     /// Returns the topologies whose strategy or connector hasn't shown that it runs.
-    pub(crate) fn without_plugin(&self) -> BTreeSet<TopologyName> {
-        let now = clock::now().instant;
+    pub(crate) fn without_plugin(&self, now: Instant) -> BTreeSet<TopologyName> {
         let fitness = self.fitness.lock();
         let unfit = fitness.iter().filter(|(_, fitness)| !fitness.runs(now));
         unfit.map(|(topology, _)| topology.clone()).collect()
@@ -115,15 +113,15 @@ impl SharedStatus {
     }
 
     /// Records the time of a report.
-    pub(crate) fn record_report(&self, topology: &TopologyName) {
-        self.with(topology, |entry| entry.last_report = Some(clock::now().wall));
+    pub(crate) fn record_report(&self, topology: &TopologyName, now: SystemTime) {
+        self.with(topology, |entry| entry.last_report = Some(now));
     }
 
     /// Records whether the membership accepted a report.
-    pub(crate) fn record_view(&self, topology: &TopologyName, taken: bool) {
+    pub(crate) fn record_view(&self, topology: &TopologyName, taken: bool, now: SystemTime) {
         self.with(topology, |entry| {
             if taken {
-                entry.last_success = Some(clock::now().wall);
+                entry.last_success = Some(now);
             } else {
                 entry.errors.rejected = entry.errors.rejected.saturating_add(1);
             }

@@ -14,7 +14,7 @@ use crate::{
         machine::LocalDaemon,
         output::{plain, quoted},
     },
-    net::local_hosts,
+    net::Interfaces,
 };
 
 /// How long a daemon whose API we can't reach gets to read the hold from its file, and to announce that.
@@ -43,7 +43,7 @@ async fn find_now(daemons: &[LocalDaemon]) -> Vec<Serving> {
     let mut hosts = BTreeSet::from_iter(held.iter().map(|member| member.name.host().to_owned()));
     // Only a socket proves that this command runs on the daemons' machine.
     if daemons.iter().any(|daemon| matches!(daemon.client.address(), cluster_client::Address::Unix(_))) {
-        hosts.extend(local_hosts());
+        hosts.extend(Interfaces::read().hosts);
     }
 
     let mut found = BTreeMap::new();

@@ -4,7 +4,7 @@
 //! again. So additions come before removals, and a removed topology keeps its members until every added
 //! topology has reported, for at most [`REPORT_AWAITED_MAX`].
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use cluster_core::{
     Health, Now, TopologyName,
@@ -12,18 +12,15 @@ use cluster_core::{
 };
 
 use super::{
-    Controller,
+    Controller, Output,
     active::PendingRemoval,
     instance::SupervisedInstance,
     spec::{InstanceId, InstanceSpec, Lists},
 };
 use crate::{
-    check::Checker,
-    clock,
-    desired::{DesiredConnector, DesiredNode, DesiredState, DesiredTopology, TopologyChange},
+    desired::{DesiredConnector, DesiredState, DesiredTopology, TopologyChange},
     error::StartError,
     restart::RestartPolicy,
-    roles::RoleChecker,
     status::TopologyStats,
 };
 
@@ -41,8 +38,7 @@ impl Controller {
     }
 
     /// Applies a state that has been validated.
-    pub(crate) fn apply(&mut self, desired: &DesiredState) {
-        let now = clock::now();
+    pub(super) fn apply(&mut self, desired: &DesiredState, now: Now) {
         let previous = std::mem::replace(&mut self.active.desired, desired.clone());
 
         self.ctx.local_node.takes_erlang = desired.takes_erlang;
@@ -53,7 +49,7 @@ impl Controller {
             self.ctx.local_node.set_attributes(&node);
         }
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.detector) {
-            detector.configure(config, &desired.topologies);
+            detector.configure(config, &desired.topologies, now.instant);
         }
 
         // Connectors come first, because the topologies refer to them.
@@ -78,43 +74,15 @@ impl Controller {
         for name in previous.topologies.keys().filter(|name| !desired.topologies.contains_key(*name)) {
             self.remove_topology(name, added.clone(), now);
         }
-        self.events.set_sources(&desired.sources());
+        self.outputs.push_back(Output::SaveSources(desired.sources()));
         self.publish_fitness();
 
         // A removal that isn't waiting for any added topology is due right away.
-        self.remove_due();
+        self.remove_due(now);
         if let Some(detector) = &mut self.detector {
-            detector.follow_all(&self.membership);
+            detector.follow_all(&self.membership, now.instant);
         }
-        self.publish_local_node();
-    }
-
-    /// Starts, replaces or stops the health and role checks. The last result stands until a new check has
-    /// one.
-    fn apply_checks(&mut self, node: &DesiredNode) {
-        let tracker = &mut self.ctx.local_node;
-        self.ctx.status.check.lock().clone_from(&node.check);
-        match (&self.checker, &node.check) {
-            // An unchanged check keeps running, along with its count of failures.
-            (Some(checker), Some(check)) if checker.check.identity() == check.identity() => {}
-            (_, None) => self.checker = None,
-            (_, Some(check)) => {
-                if check.decides_health() {
-                    tracker.replace_check();
-                }
-                self.checker = Some(Checker::start(Arc::clone(check), tracker.application()));
-            }
-        }
-        if !node.is_checked() {
-            tracker.remove_check();
-        }
-
-        tracker.set_roles(node.roles.keys());
-        if node.roles.is_empty() {
-            self.role_checker = None;
-        } else if self.role_checker.as_ref().is_none_or(|checker| !checker.runs(&node.roles)) {
-            self.role_checker = Some(RoleChecker::start(node.roles.clone(), |role| tracker.has_held(role)));
-        }
+        self.publish_local_node(now);
     }
 
     /// Starts a new connector, or updates a running one. It only restarts if its options or its code changed.
@@ -212,8 +180,7 @@ impl Controller {
     }
 
     /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.
-    pub(super) fn remove_due(&mut self) {
-        let now = clock::now();
+    pub(super) fn remove_due(&mut self, now: Now) {
         for name in self.active.take_due(&self.membership.snapshot(), now.instant) {
             self.ctx.status.remove(&name);
             self.membership.remove_topology(&name, now);

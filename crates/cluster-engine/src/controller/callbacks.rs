@@ -75,9 +75,7 @@ impl HostCallbacks for InstanceCallbacks {
         let InstanceId::Strategy(topology) = &self.id else {
             return Err(ReportError::HostFailed);
         };
-        self.mailbox.report(topology, self.start, report)?;
-        self.status.record_report(topology);
-        Ok(())
+        self.mailbox.report(topology, self.start, report)
     }
 
     fn status(&self, status: InstanceStatus) {
@@ -162,7 +160,7 @@ mod tests {
             start: 1,
             label: String::new(),
             topologies: Mutex::default(),
-            mailbox: Arc::default(),
+            mailbox: Arc::new(Mailbox::new(std::task::Waker::noop().clone())),
             status: Arc::default(),
             list_operation: AtomicU64::new(0),
         };

@@ -1,60 +1,24 @@
-//! The requests that handles send to the controller, and how it answers them.
+//! Answers the requests that handles send to the controller.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+use std::{collections::BTreeSet, sync::Arc};
+
+use cluster_core::{Forgotten, NodeName, NodeUpdate, Now, UpdatedNode};
+
+use super::{
+    Command, Controller, DetectorOutput, Output, failure_detector::FailureDetector, local_node::UpdateError,
 };
-
-use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, UpdatedNode};
-use cluster_types::Secret;
-use tokio::sync::oneshot;
-
-use super::{Controller, failure_detector::FailureDetector, local_node::UpdateError};
-use crate::{check::CheckEvent, clock, desired::DesiredState, error::StartError};
-
-/// A request to the controller. Those that need an answer carry a channel for it.
-#[derive(Debug)]
-pub(crate) enum Command {
-    /// Checks that the controller is responsive.
-    Ping(oneshot::Sender<()>),
-    Explain(NodeName, oneshot::Sender<Option<Explanation>>),
-    /// Returns the versions of the daemons that the failure detector reaches.
-    Versions(oneshot::Sender<BTreeMap<NodeName, String>>),
-    /// Asks the other daemons for their secrets: all of them if the survey `is_new`, otherwise those that haven't
-    /// answered. Returns the answers so far, and whether some are still awaited.
-    Secrets {
-        is_new: bool,
-        answer: oneshot::Sender<(Vec<SecretHolder>, bool)>,
-    },
-    Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
-    UpdateNode {
-        update: NodeUpdate,
-        /// For a drain, the sockets that the application is listening on.
-        sockets: Option<BTreeSet<u64>>,
-        answer: oneshot::Sender<Result<UpdatedNode, UpdateError>>,
-    },
-    /// Reports why the machine is held, or that it isn't.
-    SetMachineHold(Option<String>),
-    /// Reports whether the parent process has stopped sending keep-alives.
-    SetFrozen(bool),
-    /// Reports the visible Erlang connections of the parent process.
-    SetVisibleNodes(BTreeSet<NodeName>),
-    SetSecrets(Vec<Secret>, oneshot::Sender<Result<(), StartError>>),
-    /// Asks whether `Apply` would succeed.
-    CheckChange(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
-    Apply(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
-}
+use crate::{check::CheckEvent, desired::DesiredState, error::StartError};
 
 impl Controller {
-    pub(super) fn on_command(&mut self, command: Command) {
+    pub(super) fn on_command(&mut self, command: Command, now: Now) {
         match command {
             Command::Ping(answer) => {
                 let _gone = answer.send(());
             }
             Command::Explain(name, answer) => {
-                let mut explanation = self.membership.explain(&name, clock::now());
+                let mut explanation = self.membership.explain(&name, now);
                 if let (Some(detector), Some(explanation)) = (&self.detector, &mut explanation) {
-                    detector.explain(explanation);
+                    detector.explain(explanation, now.instant);
                 }
                 let _gone = answer.send(explanation);
             }
@@ -67,39 +31,42 @@ impl Controller {
                 let _gone = answer.send(survey.unwrap_or_default());
             }
             Command::Forget(name, answer) => {
-                let _gone = answer.send(self.forget(&name));
+                let _gone = answer.send(self.forget(&name, now));
             }
             Command::UpdateNode { update, sockets, answer } => {
-                let _gone = answer.send(self.update_node(update, sockets));
+                let _gone = answer.send(self.update_node(update, sockets, now));
             }
             Command::SetMachineHold(reason) => {
                 self.ctx.local_node.set_machine_hold(reason);
-                self.publish_local_node();
+                self.publish_local_node(now);
             }
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);
-                self.publish_local_node();
+                self.publish_local_node(now);
             }
             Command::SetVisibleNodes(names) => {
                 if let Some(detector) = &mut self.detector {
-                    detector.set_visible_nodes(names);
+                    detector.protocol.set_visible_nodes(names);
                 }
             }
             Command::CheckChange(desired, answer) => {
                 let _gone = answer.send(self.check_change(&desired));
             }
             Command::Apply(desired, answer) => {
-                let _gone = answer.send(self.change(&desired));
+                let _gone = answer.send(self.change(&desired, now));
             }
             Command::SetSecrets(secrets, answer) => {
-                let _gone = answer.send(self.change(&self.active.desired.clone().with_secrets(secrets)));
+                let _gone = answer.send(self.change(&self.active.desired.clone().with_secrets(secrets), now));
             }
         }
     }
 
-    fn change(&mut self, desired: &DesiredState) -> Result<(), StartError> {
+    fn change(&mut self, desired: &DesiredState, now: Now) -> Result<(), StartError> {
         self.check_change(desired)?;
-        self.apply(desired);
+        self.apply(desired, now);
+        if let Some(detector) = &desired.detector {
+            self.outputs.push_back(Output::Detector(DetectorOutput::ReadSecrets(detector.secrets.clone())));
+        }
         Ok(())
     }
 
@@ -107,12 +74,13 @@ impl Controller {
         &mut self,
         update: NodeUpdate,
         sockets: Option<BTreeSet<u64>>,
+        now: Now,
     ) -> Result<UpdatedNode, UpdateError> {
         self.ctx.local_node.update(update)?;
         if let Some(sockets) = sockets {
             self.ctx.local_node.handle_check(CheckEvent::Sockets(sockets), false);
         }
-        self.publish_local_node();
+        self.publish_local_node(now);
 
         let snapshot = self.membership.snapshot();
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
@@ -125,8 +93,7 @@ impl Controller {
     }
 
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
-    fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
-        let now = clock::now();
+    fn forget(&mut self, name: &NodeName, now: Now) -> Option<Forgotten> {
         // Stop here if the node is unknown.
         self.membership.explain(name, now)?;
 

@@ -1,8 +1,7 @@
-//! Connects the failure detector's [`Protocol`] to real sockets, host name lookups, the clock and the log.
+//! The controller's side of the failure detector: runs its [`Protocol`], and logs and counts what that finds.
 //! [`cluster_detector`] explains the protocol and its terms.
 //!
-//! The controller passes in the local node and the members, and collects the [`Results`] from
-//! [`FailureDetector::next`]. A member that is up but doesn't answer the detector is *unwatched*.
+//! A member that is up but doesn't answer the detector is *unwatched*.
 
 mod address_tests;
 mod guard;
@@ -11,44 +10,32 @@ mod secrets;
 mod seeds;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    Event, Member, Membership, NodeName, Observation, PortState, Reason, Report, Snapshot, TopologyName,
+    Event, Member, Membership, NodeName, Observation, Reason, Report, Snapshot, TopologyName,
     membership::{Effect, TestedHosts},
 };
 use cluster_detector::{
-    Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, QueuedDatagrams,
-    Sessions, Version,
+    Action, Description, Detector, Finding, Options, Protocol, QueuedDatagrams, Sessions, Version,
 };
-use cluster_types::SecretError;
-use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
-use self::{
-    address_tests::{AddressTests, Outcome},
-    guard::GuardRuntime,
-    secrets::Secrets,
-    seeds::Seeds,
-};
+use self::{address_tests::AddressTests, guard::GuardedDials, secrets::Secrets, seeds::SeedLists};
 pub use self::{secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
+use super::{
+    input::{AddressOutcome, DetectorInput},
+    output::{DetectorOutput, HostLookup, Peers},
+    start::OpenPort,
+};
 use crate::{
-    clock,
     counters::Counters,
     desired::{DesiredTopology, DetectorOptions},
-    driver::{
-        lookups::Lookups,
-        network::{BATCH_DATAGRAMS_MAX, Network},
-        socket::Sockets,
-        streams::test_port,
-    },
-    net::{InterfaceAddress, local_hosts, neighbor_table_warning},
-    writer::PeerStore,
+    net::{InterfaceAddress, Interfaces},
 };
 
 /// Advice for a member that is up, but doesn't answer the detector.
@@ -73,30 +60,28 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const UNWATCHED_TIME_MIN: Duration = Duration::from_secs(2);
 /// How long a goodbye over TCP gets for connecting and the handshake.
 const TCP_GOODBYE_TIME: Duration = Duration::from_millis(200);
-/// How long a stopping daemon waits for the saved peers to reach the disk.
-const SAVE_TIME_MAX: Duration = Duration::from_millis(500);
-/// How many TCP ports are tested at once. A probe asks again for any test that was skipped.
-const PORT_TESTS_MAX: usize = 1_024;
+/// How many lookups run at once for the members, and how many for the seeds. Each one occupies a thread.
+const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(crate) struct FailureDetector {
-    config: DetectorOptions,
-    network: Network,
+pub(super) struct FailureDetector {
+    timeout: Duration,
+    /// The address that the sockets are bound to.
+    bound: IpAddr,
     /// The port at which other daemons reach this one.
     pub(super) public_port: u16,
     secrets: Secrets,
     pub(super) protocol: Protocol,
     /// `None` without `disconnect_after`.
-    guard: Option<GuardRuntime>,
-    seeds: Seeds,
-    /// `None` if nothing is saved.
-    peer_store: Option<Box<dyn PeerStore>>,
-    lookups: Lookups,
+    guard: Option<GuardedDials>,
+    seeds: SeedLists,
+    are_peers_saved: bool,
+    /// The lookups in flight.
+    member_lookups: usize,
+    seed_lookups: usize,
     address_tests: AddressTests,
-    /// This machine's addresses and their subnets, as of the last refresh.
+    /// This machine's addresses and their subnets.
     subnets: Vec<InterfaceAddress>,
-    /// These aren't tasks. A starved daemon would otherwise reach its verdicts before the runtime had run them.
-    port_tests: FuturesUnordered<BoxFuture<'static, (NodeId, Option<PortState>)>>,
     refresh_at: Instant,
     /// When we last discarded the queued datagrams.
     discarded_at: Option<Instant>,
@@ -106,62 +91,51 @@ pub(crate) struct FailureDetector {
     unwatched: BTreeMap<NodeName, Option<Instant>>,
     /// Addresses whose unsupported version we have already logged.
     unsupported: BTreeSet<SocketAddr>,
-    is_neighbor_table_crowded: bool,
     counters: Arc<Counters>,
-}
-
-/// What the detector has for the controller.
-#[derive(Debug, Default)]
-pub(super) struct Results {
-    pub(super) findings: Vec<Finding>,
-    /// Dials, each with the guard's ruling.
-    pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
-    /// A live member, and which of its addresses work. See [`address_tests`].
-    pub(super) tested_hosts: Option<(NodeName, TestedHosts)>,
+    /// Whether the protocol has had inputs since it last advanced.
+    is_awake: bool,
+    outputs: VecDeque<DetectorOutput>,
 }
 
 impl FailureDetector {
-    /// Reads the secrets, and takes over the sockets.
-    pub(crate) fn start(
+    pub(super) fn new(
         config: &DetectorOptions,
-        sockets: Sockets,
+        port: OpenPort,
         cluster: &str,
+        random: &mut fastrand::Rng,
         counters: Arc<Counters>,
-    ) -> Result<Self, SecretError> {
-        let secrets = config.read_secrets()?;
-        info!(address = %sockets.address, "failure detector started");
+        now: Instant,
+    ) -> Self {
+        let public_port = config.advertise.unwrap_or(port.address).port();
+        let options = Options { timeout: config.timeout, port: config.port.get(), seed: random.u64(..) };
+        let sessions = Sessions::new(cluster, public_port, random.u64(..));
+        let disconnect_after = config.disconnect_after.as_ref().map(|it| it.delay);
 
-        let now = clock::now().instant;
-        let public_port = config.advertise.unwrap_or(sockets.address).port();
-        let options = Options { timeout: config.timeout, port: config.port.get(), seed: fastrand::u64(..) };
-        let sessions = Sessions::new(cluster, public_port, fastrand::u64(..));
-        let disconnect_after = config.disconnect_after.as_ref();
+        let mut protocol = Protocol::new(options, sessions, disconnect_after, now);
+        protocol.set_secrets(&port.secrets);
 
-        let mut protocol = Protocol::new(options, sessions, disconnect_after.map(|it| it.delay), now);
-        protocol.set_secrets(&secrets);
-        protocol.set_local_hosts(local_ips(sockets.address));
-
-        Ok(Self {
-            config: config.clone(),
-            network: Network::new(sockets),
+        Self {
+            timeout: config.timeout,
+            bound: port.address.ip(),
             public_port,
-            secrets: Secrets::new(secrets),
+            secrets: Secrets::new(port.secrets),
             protocol,
-            guard: disconnect_after.map(GuardRuntime::new),
-            seeds: Seeds::default(),
-            peer_store: None,
-            lookups: Lookups::default(),
+            guard: disconnect_after.map(|_| GuardedDials::default()),
+            seeds: SeedLists::default(),
+            are_peers_saved: false,
+            member_lookups: 0,
+            seed_lookups: 0,
             address_tests: AddressTests::default(),
-            subnets: InterfaceAddress::all(),
-            port_tests: FuturesUnordered::new(),
+            subnets: Vec::new(),
             refresh_at: now + REFRESH_INTERVAL,
             discarded_at: None,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
-            is_neighbor_table_crowded: false,
             counters,
-        })
+            is_awake: true,
+            outputs: VecDeque::new(),
+        }
     }
 
     /// Applies the options that a reload can change.
@@ -169,66 +143,69 @@ impl FailureDetector {
         &mut self,
         config: &DetectorOptions,
         topologies: &BTreeMap<TopologyName, DesiredTopology>,
+        now: Instant,
     ) {
         let options = topologies.iter().map(|(name, topology)| (name.clone(), topology.discovery()));
-        self.protocol.configure(options.collect(), clock::now().instant);
+        self.protocol.configure(options.collect(), now);
         self.protocol.set_timeout(config.timeout);
+        self.timeout = config.timeout;
         self.seeds.configure(topologies);
-        self.seeds.update(&mut self.protocol);
+        self.seeds.update(&mut self.protocol, now);
+    }
 
-        self.config.clone_from(config);
-        self.secrets.start_read(config);
+    pub(super) fn set_interfaces(&mut self, interfaces: &Interfaces, now: Instant) {
+        let mut ips: BTreeSet<IpAddr> =
+            interfaces.hosts.iter().filter_map(|host| host.parse().ok()).collect();
+        // The address that we're bound to needn't be on any interface.
+        if !self.bound.is_unspecified() {
+            ips.insert(self.bound);
+        }
+        self.protocol.set_local_hosts(ips);
+        self.subnets.clone_from(&interfaces.addresses);
+        self.publish_misaddressed(now);
     }
 
     /// Extracts what discovery needs from a strategy's report: seeds, and the addresses in heartbeats.
-    pub(super) fn handle_report(&mut self, topology: &TopologyName, report: &mut Report) {
+    pub(super) fn handle_report(&mut self, topology: &TopologyName, report: &mut Report, now: Instant) {
         if self.seeds.take_nodes(topology, report) {
-            self.seeds.update(&mut self.protocol);
+            self.seeds.update(&mut self.protocol, now);
         } else {
-            self.protocol.handle_report(topology, report, clock::now().instant);
+            self.protocol.handle_report(topology, report, now);
         }
     }
 
     /// Restores the saved peers, and keeps them saved from now on.
-    pub(super) fn restore_peers(&mut self, store: Box<dyn PeerStore>) {
-        self.protocol.restore_peers(store.saved(), clock::now().instant);
-        self.peer_store = Some(store);
+    pub(super) fn restore_peers(&mut self, peers: Peers, now: Instant) {
+        self.protocol.restore_peers(peers, now);
+        self.are_peers_saved = true;
     }
 
-    fn write_peers(&mut self, now: Instant) {
-        if let Some(store) = &mut self.peer_store
-            && let Some(peers) = self.protocol.saved_peers(now)
-        {
-            store.save(peers);
-        }
+    pub(super) fn peers_to_save(&mut self, now: Instant) -> Option<Peers> {
+        if self.are_peers_saved { self.protocol.saved_peers(now) } else { None }
     }
 
-    /// Writes the saved peers one last time. That happens on a task, so that the goodbye doesn't wait for the disk.
-    pub(super) fn save_peers(&mut self) -> Option<tokio::task::JoinHandle<()>> {
-        let store = self.peer_store.take()?;
-        let peers = self.protocol.saved_peers(clock::now().instant)?;
-        Some(tokio::spawn(async move {
-            let _elapsed = tokio::time::timeout(SAVE_TIME_MAX, store.save_last(peers)).await;
-        }))
-    }
-
-    /// Sets the local node's description. A change is sent out immediately.
-    pub(super) fn set_local(&mut self, local: Description) {
-        self.protocol.set_local(local, clock::now().instant);
-        self.flush();
+    fn save_peers(&mut self, now: Instant) {
+        let peers = self.peers_to_save(now);
+        self.outputs.extend(peers.map(DetectorOutput::SavePeers));
     }
 
     /// Starts watching the members on behalf of a daemon that has no node.
-    pub(super) fn set_watcher(&mut self) {
+    pub(super) fn set_watcher(&mut self, now: Instant) {
         if self.protocol.detector().is_none() {
-            self.protocol.set_local(Description::of_watcher(), clock::now().instant);
+            self.protocol.set_local(Description::of_watcher(), now);
         }
     }
 
     /// Updates the watched members from the membership's events.
-    pub(super) fn follow(&mut self, events: &[Event], snapshot: &Snapshot, membership: &Membership) {
-        self.protocol.follow(events, snapshot, membership, clock::now().instant);
-        self.follow_unwatched(snapshot);
+    pub(super) fn follow(
+        &mut self,
+        events: &[Event],
+        snapshot: &Snapshot,
+        membership: &Membership,
+        now: Instant,
+    ) {
+        self.protocol.follow(events, snapshot, membership, now);
+        self.follow_unwatched(snapshot, now);
         for event in events {
             if let Some(name) = &event.node {
                 self.follow_addresses(name, event.member.as_ref(), membership);
@@ -237,8 +214,8 @@ impl FailureDetector {
     }
 
     /// Goes through all members again, because a topology may have started or stopped using the detector.
-    pub(super) fn follow_all(&mut self, membership: &Membership) {
-        self.protocol.follow_all(membership, clock::now().instant);
+    pub(super) fn follow_all(&mut self, membership: &Membership, now: Instant) {
+        self.protocol.follow_all(membership, now);
         for member in membership.snapshot().members.values() {
             self.follow_addresses(&member.name, Some(member), membership);
         }
@@ -252,7 +229,7 @@ impl FailureDetector {
     }
 
     /// Schedules a warning for each newly unwatched member, and logs those that have recovered.
-    fn follow_unwatched(&mut self, snapshot: &Snapshot) {
+    fn follow_unwatched(&mut self, snapshot: &Snapshot, now: Instant) {
         if snapshot.unwatched.iter().eq(self.unwatched.keys()) {
             return;
         }
@@ -264,7 +241,7 @@ impl FailureDetector {
             }
         }
 
-        let warn_at = clock::now().instant + UNWATCHED_TIME_MIN;
+        let warn_at = now + UNWATCHED_TIME_MIN;
         for node in snapshot.unwatched.iter() {
             self.unwatched.entry(node.clone()).or_insert(Some(warn_at));
         }
@@ -275,10 +252,10 @@ impl FailureDetector {
         self.guard.is_some() && self.protocol.detector().is_some()
     }
 
-    /// Holds a dial back until the guard has ruled on it. It then appears in [`Results::dials`].
-    pub(super) fn hold_dial(&mut self, effect: Effect, is_new: bool) {
+    /// Holds a dial back until the guard has ruled on it. It then appears in [`Self::take_dials`].
+    pub(super) fn hold_dial(&mut self, effect: Effect, is_new: bool, now: Instant) {
         if let Some(guard) = &mut self.guard {
-            guard.hold(&mut self.protocol, effect, is_new, clock::now().instant);
+            guard.hold(&mut self.protocol, effect, is_new, now);
         }
     }
 
@@ -289,70 +266,77 @@ impl FailureDetector {
         }
     }
 
-    /// Sets the local node's visible Erlang connections, for `disconnect_after`.
-    pub(super) fn set_visible_nodes(&mut self, names: BTreeSet<NodeName>) {
-        self.protocol.set_visible_nodes(names);
-        self.flush();
+    /// Takes the dials that the guard has ruled on.
+    pub(super) fn take_dials(&mut self) -> Vec<(Effect, Result<(), Reason>)> {
+        self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default()
     }
 
-    /// Runs the detector until it has results for the controller. Cancel safe.
-    pub(super) async fn next(&mut self) -> Results {
-        loop {
-            self.flush();
-            let results = self.take_results();
-            if !results.findings.is_empty() || !results.dials.is_empty() {
-                return results;
-            }
+    /// Has the protocol advance before the next output, because its facts may have changed.
+    pub(super) fn wake(&mut self) {
+        self.is_awake = true;
+    }
 
-            let mut test = None;
-            tokio::select! {
-                () = self.network.ready() => {}
-                () = sleep_until(self.protocol.poll_timeout().into()) => {}
-                Some(values) = self.secrets.changed() => {
-                    self.secrets.apply(values, &mut self.protocol, self.config.timeout, clock::now().instant);
+    /// Handles an input. After a test of a live member's addresses, it returns which of them work.
+    pub(super) fn handle(
+        &mut self,
+        input: DetectorInput<'_>,
+        now: Instant,
+    ) -> Option<(NodeName, TestedHosts)> {
+        match input {
+            DetectorInput::Datagram(from, datagram) => {
+                self.counters.datagram(self.protocol.handle_datagram(from, datagram, now));
+            }
+            DetectorInput::Backlog(datagrams) => {
+                match self.protocol.handle_backlog(datagrams, now) {
+                    QueuedDatagrams::Read => {}
+                    QueuedDatagrams::Discard => self.discard_datagrams(now),
                 }
-                Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
-                Some((name, outcome)) = self.address_tests.next() => {
-                    if let Some(tested) = self.handle_address_test(&name, outcome) {
-                        return Results { tested_hosts: Some((name, tested)), ..Results::default() };
-                    }
-                }
-                Some((lookup, addresses)) = self.lookups.next() => {
-                    self.protocol.handle_lookup(&lookup, addresses, clock::now().instant);
-                }
-                () = self.seeds.next() => self.seeds.update(&mut self.protocol),
-                Some((id, port)) = self.port_tests.next() => self.handle_port(id, port),
+                self.start_due(now);
             }
+            DetectorInput::Port(id, port) => self.protocol.handle_port(id, port, now),
+            DetectorInput::Lookup(HostLookup { lookup, is_seed: true }, addresses) => {
+                self.seed_lookups -= 1;
+                self.seeds.handle_lookup(&lookup, addresses, &mut self.protocol, now);
+            }
+            DetectorInput::Lookup(HostLookup { lookup, is_seed: false }, addresses) => {
+                self.member_lookups -= 1;
+                self.protocol.handle_lookup(&lookup, addresses, now);
+            }
+            DetectorInput::AddressTest(name, outcome) => {
+                let tested = self.handle_address_test(&name, outcome, now)?;
+                return Some((name, tested));
+            }
+            DetectorInput::ConnectionTest(test) => self.protocol.handle_connection_test(test, now),
+            DetectorInput::Secrets(values) => {
+                self.secrets.apply(values, &mut self.protocol, self.timeout, now)
+            }
+        }
+        None
+    }
 
-            // On a busy machine, a probe's round can time out on every pass through this loop. So handle the
-            // finished port tests and the waiting datagrams first, or answers that have already arrived would
-            // count as missing.
-            while let Some(Some((id, port))) = self.port_tests.next().now_or_never() {
-                self.handle_port(id, port);
-            }
-            let is_flooded = self.receive();
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.protocol.handle_timeout(now);
+        self.start_due(now);
+    }
 
-            let now = clock::now().instant;
-            if let Some(test) = test {
-                self.protocol.handle_connection_test(test, now);
-            }
-            if let Some(detector) = self.protocol.detector() {
-                self.address_tests.start_due(detector, self.counters.serves_endpoints(), now);
-            }
-            if now >= self.refresh_at {
-                self.refresh(now);
-            }
-
-            // The runtime only learns of the ports' answers while we yield.
-            if is_flooded || !self.port_tests.is_empty() {
-                tokio::task::yield_now().await;
-            }
+    /// Starts the work that isn't worth a timer of its own. The protocol has a deadline at least every few seconds.
+    fn start_due(&mut self, now: Instant) {
+        if let Some(detector) = self.protocol.detector() {
+            let tests = self.address_tests.take_due(detector, self.counters.serves_endpoints(), now);
+            self.outputs.extend(tests.into_iter().map(DetectorOutput::TestAddresses));
+        }
+        if now >= self.refresh_at {
+            self.refresh(now);
         }
     }
 
-    fn handle_address_test(&mut self, name: &NodeName, outcome: Outcome) -> Option<TestedHosts> {
-        let now = clock::now().instant;
-        if matches!(outcome, Outcome::Silence) {
+    fn handle_address_test(
+        &mut self,
+        name: &NodeName,
+        outcome: AddressOutcome,
+        now: Instant,
+    ) -> Option<TestedHosts> {
+        if matches!(outcome, AddressOutcome::Silence) {
             // We may not observe this member, and only a probe can tell whether it still answers the witnesses.
             self.protocol.confirm(name, now);
         }
@@ -361,39 +345,13 @@ impl FailureDetector {
         let was_silent = self.address_tests.is_silent(name);
         let tested = self.address_tests.handle_outcome(name, outcome, is_relayed);
         if self.address_tests.is_silent(name) != was_silent {
-            self.publish_misaddressed();
+            self.publish_misaddressed(now);
         }
         tested
     }
 
-    fn handle_port(&mut self, id: NodeId, port: Option<PortState>) {
-        if let Some(port) = port {
-            self.protocol.handle_port(id, port, clock::now().instant);
-        }
-    }
-
-    /// Handles the waiting datagrams, and then the deadlines. Returns whether more datagrams may be waiting.
-    fn receive(&mut self) -> bool {
-        let is_flooded = self.network.receive(|from, datagram| {
-            let result = self.protocol.handle_datagram(from, datagram, clock::now().instant);
-            self.counters.datagram(result);
-        });
-
-        let now = clock::now().instant;
-        if !is_flooded {
-            self.protocol.handle_timeout(now);
-            return false;
-        }
-
-        match self.protocol.handle_backlog(BATCH_DATAGRAMS_MAX, now) {
-            QueuedDatagrams::Read => {}
-            QueuedDatagrams::Discard => self.discard_datagrams(now),
-        }
-        true
-    }
-
     fn discard_datagrams(&mut self, now: Instant) {
-        self.network.discard(|| self.counters.datagram(DatagramResult::Discarded));
+        self.outputs.push_back(DetectorOutput::DiscardDatagrams);
 
         let is_new_overload = self.discarded_at.is_none_or(|last| last + OVERLOAD_QUIET_TIME <= now);
         if is_new_overload {
@@ -402,100 +360,91 @@ impl FailureDetector {
         self.discarded_at = Some(now);
     }
 
-    /// Advances the protocol, and carries out whatever it asks for.
-    fn flush(&mut self) {
-        let now = clock::now().instant;
-        self.protocol.advance(now);
-        self.lookups.start(|| self.protocol.poll_lookup());
+    /// Returns the next piece of work.
+    pub(super) fn poll_output(&mut self, now: Instant) -> Option<DetectorOutput> {
+        if std::mem::take(&mut self.is_awake) {
+            self.protocol.advance(now);
+            self.start_lookups();
+            self.take_actions(now);
+        }
+        self.outputs.pop_front().or_else(|| self.protocol.poll_transmit(now).map(DetectorOutput::Transmit))
+    }
 
+    /// Starts as many of the queued lookups as there is room for.
+    fn start_lookups(&mut self) {
+        while self.member_lookups < LOOKUPS_MAX
+            && let Some(lookup) = self.protocol.poll_lookup()
+        {
+            self.member_lookups += 1;
+            self.outputs.push_back(DetectorOutput::LookUp(HostLookup { lookup, is_seed: false }));
+        }
+        while self.seed_lookups < LOOKUPS_MAX
+            && let Some(lookup) = self.seeds.poll_lookup()
+        {
+            self.seed_lookups += 1;
+            self.outputs.push_back(DetectorOutput::LookUp(HostLookup { lookup, is_seed: true }));
+        }
+    }
+
+    fn take_actions(&mut self, now: Instant) {
         while let Some(action) = self.protocol.poll_action() {
             match action {
-                Action::TestPort(id, address) if self.port_tests.len() < PORT_TESTS_MAX => {
-                    let limit = self.config.timeout;
-                    self.port_tests.push(test_port(address, limit).map(move |port| (id, port)).boxed());
+                Action::TestPort(id, address) => {
+                    self.outputs.push_back(DetectorOutput::TestPort(id, address, self.timeout));
                 }
-                // Too many tests are running. The probe will ask again.
-                Action::TestPort(..) => {}
                 Action::Suspicion(node, event, suspicion) => {
                     self.counters.suspicion(event);
                     debug!(%node, details = suspicion.sentences().join("; "), "suspicion {}", event.as_str());
                 }
                 Action::Guard(output) => {
                     if let Some(guard) = &mut self.guard {
-                        guard.execute(output, now);
+                        self.outputs.extend(guard.execute(output, now));
                     }
                 }
             }
         }
-
-        while let Some(transmit) = self.protocol.poll_transmit(now) {
-            let is_sent =
-                self.network.send(transmit, |transmit| self.protocol.sessions().for_spare(transmit));
-            self.counters.datagram(if is_sent { DatagramResult::Sent } else { DatagramResult::Unsent });
-        }
     }
 
-    fn take_results(&mut self) -> Results {
+    /// Takes the news for the membership.
+    pub(super) fn take_findings(&mut self, now: Instant) -> Vec<Finding> {
         let findings = Vec::from_iter(std::iter::from_fn(|| self.protocol.poll_finding()));
         for finding in &findings {
-            if let Finding::Observed(name, Observation::Alive(_), _) = finding
+            let Finding::Observed(name, observation, _) = finding else { continue };
+            if let Observation::Alive(_) = observation
                 && let Some(address) = self.protocol.detector().and_then(|detector| detector.address(name))
             {
                 self.address_tests.handle_answer(name, address);
             }
-            if let Finding::Observed(name, observation, _) = finding
-                && self.secrets.handle_verdict(
-                    name,
-                    observation.liveness(),
-                    &self.protocol,
-                    clock::now().instant,
-                )
-            {
+            let has_changed_losses =
+                self.secrets.handle_verdict(name, observation.liveness(), &self.protocol, now);
+            if has_changed_losses {
                 self.counters.lost_after_secret_change.lock().clone_from(self.secrets.lost());
             }
         }
 
         // Save now instead of at the next refresh, so that a crash right after joining loses no peer.
         if findings.iter().any(|finding| matches!(finding, Finding::Seeds(..))) {
-            self.write_peers(clock::now().instant);
+            self.save_peers(now);
         }
-
-        let dials = self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
-        Results { findings, dials, tested_hosts: None }
+        findings
     }
 
-    /// Says goodbye, and closes the sockets once every copy is out.
-    pub(super) async fn leave(mut self) {
-        let now = clock::now().instant;
+    /// Begins to say goodbye. Returns until when the port has to stay open, even if every copy is out.
+    pub(super) fn leave(&mut self, now: Instant) -> Instant {
         self.protocol.leave(now);
+        self.wake();
 
         let uses_tcp =
             self.protocol.is_saying_goodbye() && self.protocol.detector().is_some_and(Detector::uses_tcp);
-        let open_until = if uses_tcp { now + TCP_GOODBYE_TIME } else { now };
-
-        self.flush();
-        while self.protocol.is_saying_goodbye() || clock::now().instant < open_until {
-            // A copy may be waiting for a handshake, so keep reading.
-            tokio::select! {
-                () = self.network.ready() => {}
-                () = sleep_until(self.protocol.poll_timeout().into()) => {}
-                () = sleep_until(open_until.into()), if !self.protocol.is_saying_goodbye() => {}
-            }
-            self.receive();
-            self.flush();
-        }
+        if uses_tcp { now + TCP_GOODBYE_TIME } else { now }
     }
 
-    /// Does the periodic housekeeping: rereads secrets, looks up the seeds, saves peers and logs lasting
-    /// problems.
+    /// Does the periodic housekeeping: looks up the seeds, saves peers and logs lasting problems.
     fn refresh(&mut self, now: Instant) {
         self.refresh_at = now + REFRESH_INTERVAL;
-
-        // If the last read is still hanging, another one would only tie up a second thread.
-        if !self.secrets.is_reading() {
-            self.secrets.start_read(&self.config);
-        }
-        self.network.resume_accepting();
+        self.outputs.shrink_to_fit();
+        let addresses = self.protocol.detector().into_iter().flat_map(Detector::addresses);
+        self.outputs.push_back(DetectorOutput::Refresh(addresses.map(|address| address.ip()).collect()));
 
         // Anyone can send such datagrams, from any number of addresses, so each refresh logs only one.
         let unsupported = BTreeMap::from_iter(self.protocol.sessions().unsupported());
@@ -515,10 +464,7 @@ impl FailureDetector {
             }
         }
 
-        self.write_peers(now);
-        self.subnets = InterfaceAddress::all();
-        self.publish_misaddressed();
-        self.protocol.set_local_hosts(local_ips(self.network.address()));
+        self.save_peers(now);
         let Some(detector) = self.protocol.detector() else { return };
         self.seeds.refresh();
 
@@ -530,8 +476,8 @@ impl FailureDetector {
             warn!(conflict, help = NAME_CONFLICT_HELP, "node name is used twice");
         }
 
-        if let Some(runtime) = &mut self.guard {
-            runtime.log_obstacles(&self.protocol, now);
+        if let Some(guard) = &mut self.guard {
+            guard.log_obstacles(&self.protocol, now);
         }
 
         let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
@@ -542,21 +488,13 @@ impl FailureDetector {
             info!(%node, "node answers by UDP again");
         }
         self.without_udp = without_udp;
-
-        let crowded = neighbor_table_warning(&detector.addresses().map(|address| address.ip()).collect());
-        if let Some(reason) = &crowded
-            && !self.is_neighbor_table_crowded
-        {
-            warn!(err = reason.message(), help = reason.help(), "neighbor table may overflow");
-        }
-        self.is_neighbor_table_crowded = crowded.is_some();
     }
 
     /// Shows the members whose endpoints probably don't lead to them, and logs the new ones.
-    fn publish_misaddressed(&self) {
+    fn publish_misaddressed(&self, now: Instant) {
         let Some(detector) = self.protocol.detector() else { return };
         let demand = self.counters.demand();
-        let problems = self.address_tests.problems(detector, &self.subnets, clock::now().instant);
+        let problems = self.address_tests.problems(detector, &self.subnets, now);
 
         let mut published = self.counters.misaddressed_members.lock();
         for (member, problem) in &problems {
@@ -566,13 +504,4 @@ impl FailureDetector {
         }
         *published = problems.into_iter().map(|(member, problem)| (member.name.clone(), problem)).collect();
     }
-}
-
-/// Returns this machine's IP addresses. The one that the detector is `bound` to needn't be on any interface.
-fn local_ips(bound: SocketAddr) -> BTreeSet<IpAddr> {
-    let mut ips: BTreeSet<IpAddr> = local_hosts().iter().filter_map(|host| host.parse().ok()).collect();
-    if !bound.ip().is_unspecified() {
-        ips.insert(bound.ip());
-    }
-    ips
 }

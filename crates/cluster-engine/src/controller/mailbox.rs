@@ -4,12 +4,11 @@
 //! dropped in favor of a later one. Even a complete list can't replace an earlier report, because it only
 //! shows that a node is missing, and not that it has left.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, task::Waker};
 
 use cluster_core::{Completeness, Health, Report, TopologyName, membership::ConnectorInput};
 use cluster_types::{LocalReport, ReportError, plugin::InstanceStatus};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::spec::InstanceId;
 use crate::{fitness::Sign, restart::ExitReason};
@@ -50,10 +49,10 @@ impl InstanceEvent {
 }
 
 /// The reports and events waiting for the controller.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Mailbox {
     queue: Mutex<Drained>,
-    notify: Notify,
+    waker: Waker,
 }
 
 /// The mailbox's contents. Reports are handled before events.
@@ -87,6 +86,11 @@ impl PendingReports {
 }
 
 impl Mailbox {
+    /// Creates a mailbox that wakes `waker` whenever something is added.
+    pub(crate) fn new(waker: Waker) -> Self {
+        Self { queue: Mutex::default(), waker }
+    }
+
     /// Adds a report, unless too many are waiting already.
     pub(crate) fn report(
         &self,
@@ -118,7 +122,7 @@ impl Mailbox {
         pending.nodes = nodes;
         pending.reports.push(report);
         drop(queue);
-        self.notify.notify_one();
+        self.waker.wake_by_ref();
         Ok(())
     }
 
@@ -138,17 +142,12 @@ impl Mailbox {
             queue.events.push((start, event));
         }
         drop(queue);
-        self.notify.notify_one();
+        self.waker.wake_by_ref();
     }
 
     /// Takes everything that's waiting.
     pub(crate) fn drain(&self) -> Drained {
         std::mem::take(&mut *self.queue.lock())
-    }
-
-    /// Waits until something has been added since the last [`Mailbox::drain`].
-    pub(crate) async fn notified(&self) {
-        self.notify.notified().await;
     }
 }
 
@@ -170,7 +169,7 @@ mod tests {
     /// Without it, the node would only be missing, and would stay a member for ten seconds.
     #[test]
     fn a_complete_list_replaces_no_earlier_changes() {
-        let (mailbox, topology) = (Mailbox::default(), TopologyName::try_new("t").unwrap());
+        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
         let left = Changes::default().with_removals([Node::try_new("a@h").unwrap()]);
         let reports = [view(&["a@h", "b@h"]), Report::Apply(left), view(&["b@h"])];
         for report in &reports {
@@ -198,7 +197,7 @@ mod tests {
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.
     #[test]
     fn a_later_start_replaces_an_earlier_one() {
-        let (mailbox, topology) = (Mailbox::default(), TopologyName::try_new("t").unwrap());
+        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
         for (start, name) in [(1, "a@h"), (2, "b@h"), (1, "c@h")] {
             mailbox.report(&topology, start, view(&[name])).unwrap();
         }
@@ -208,7 +207,7 @@ mod tests {
     /// The first waiting report may have any size. Further reports have to fit into the limit.
     #[test]
     fn refuses_reports_beyond_the_limit() {
-        let (mailbox, topology) = (Mailbox::default(), TopologyName::try_new("t").unwrap());
+        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
         let names: Vec<String> = (0..=PENDING_NODES_MAX).map(|number| format!("n{number}@h")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         mailbox.report(&topology, 1, view(&names)).unwrap();

@@ -4,43 +4,44 @@
 use std::net::IpAddr;
 
 use cluster_core::{
-    MemberState, NodeName, Reason,
+    MemberState, NodeName, Now, Reason,
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome, TestedHosts},
 };
+use cluster_detector::Finding;
 use cluster_types::Operation;
-use futures_util::future::Either;
 use tracing::{info, warn};
 
-use super::{
-    Controller, FailureDetector, failure_detector::Results, instance::SupervisedInstance, spec::InstanceId,
-};
-use crate::{
-    clock,
-    roles::{RoleChecker, RoleEvent},
-};
+use super::{Controller, instance::SupervisedInstance, spec::InstanceId};
 
 impl Controller {
-    /// Hands each of the failure detector's results to whoever needs it.
-    pub(super) fn on_detector_results(&mut self, results: Results) {
-        for (effect, permission) in results.dials {
-            self.submit(effect, permission);
+    /// Passes the dials that the guard has ruled on to their connectors, and the detector's findings to the membership.
+    pub(super) fn apply_findings(&mut self, now: Now, mut observe: impl FnMut(&Finding)) {
+        let Some(detector) = &mut self.detector else { return };
+        let findings = detector.take_findings(now.instant);
+        let dials = detector.take_dials();
+        self.has_changed |= !findings.is_empty() || !dials.is_empty();
+
+        for (effect, permission) in dials {
+            self.submit(effect, permission, now);
         }
         if let Some(detector) = &mut self.detector {
-            for finding in results.findings {
-                detector.protocol.apply(finding, &mut self.membership, clock::now());
+            for finding in findings {
+                observe(&finding);
+                detector.protocol.apply(finding, &mut self.membership, now);
             }
         }
+    }
 
-        if let Some((node, tested)) = results.tested_hosts
-            && let Some(previous) = self.membership.set_tested_hosts(&node, tested.clone(), clock::now())
-        {
-            log_unreachable_hosts(&node, &previous, &tested.unreachable);
+    pub(super) fn on_tested_hosts(&mut self, node: &NodeName, tested: &TestedHosts, now: Now) {
+        if let Some(previous) = self.membership.set_tested_hosts(node, tested.clone(), now) {
+            log_unreachable_hosts(node, &previous, &tested.unreachable);
         }
+        self.has_changed = true;
     }
 
     /// Carries out one of the membership's requests to a connector. With `disconnect_after`, dialing an
     /// Erlang node first needs permission from the [guard](cluster_detector::Guard).
-    pub(super) fn execute(&mut self, effect: Effect) {
+    pub(super) fn execute(&mut self, effect: Effect, now: Now) {
         let detector = self.detector.as_mut().filter(|detector| detector.guards_dials());
         let is_guarded = |id| self.active.connectors.get(&id).is_some_and(|it| it.is_guarded);
         match (detector, &effect) {
@@ -48,7 +49,7 @@ impl Controller {
                 let snapshot = self.membership.snapshot();
                 let is_new =
                     snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
-                return detector.hold_dial(effect, is_new);
+                return detector.hold_dial(effect, is_new, now.instant);
             }
             // The dial may still be held here, or may have reached the connector, so cancel it in both
             // places.
@@ -57,11 +58,11 @@ impl Controller {
             }
             _ => {}
         }
-        self.submit(effect, Ok(()));
+        self.submit(effect, Ok(()), now);
     }
 
     /// Passes an effect to its connector, or fails it if it has no `permission`.
-    pub(super) fn submit(&mut self, effect: Effect, permission: Result<(), Reason>) {
+    fn submit(&mut self, effect: Effect, permission: Result<(), Reason>, now: Now) {
         let (connector, operation) = identity(&effect);
         let running =
             self.instances.get(&InstanceId::Connector(connector)).and_then(SupervisedInstance::running);
@@ -92,22 +93,7 @@ impl Controller {
         // Fail the operation right away, or the membership would wait out its deadline.
         let reason = permission.err().unwrap_or_else(|| "the connector does not run".into());
         let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
-        self.membership.handle_connector(connector, completed, clock::now());
-    }
-}
-
-/// Waits for a role event or for the detector's results, but gives the roles priority. After the daemon was
-/// paused, it must withdraw its roles first, or the detector would answer the queued pings with roles that
-/// may have moved.
-pub(super) async fn roles_or_detector(
-    roles: &mut Option<RoleChecker>,
-    detector: &mut Option<FailureDetector>,
-) -> Option<Either<RoleEvent, Results>> {
-    tokio::select! {
-        biased;
-        Some(event) = async { roles.as_mut()?.next().await } => Some(Either::Left(event)),
-        Some(results) = async { Some(detector.as_mut()?.next().await) } => Some(Either::Right(results)),
-        else => None,
+        self.membership.handle_connector(connector, completed, now);
     }
 }
 

@@ -8,12 +8,12 @@ use super::{socket::Sockets, streams::Streams};
 use crate::platform;
 
 /// How many datagrams are read before their answers are sent.
-pub(crate) const BATCH_DATAGRAMS_MAX: usize = 64;
+pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
 /// How many batches are discarded at a time. It's more than the receive buffer holds, and only limits a flood.
 const DISCARDED_BATCHES_MAX: usize = 64;
 
 #[derive(Debug)]
-pub(crate) struct Network {
+pub(super) struct Network {
     sockets: Sockets,
     streams: Streams,
     /// Datagrams that arrived over TCP.
@@ -24,17 +24,12 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(sockets: Sockets) -> Self {
+    pub(super) fn new(sockets: Sockets) -> Self {
         Self { sockets, streams: Streams::new(), streamed: Vec::new(), is_accepting: true }
     }
 
-    /// Returns the address that the sockets are bound to.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.sockets.address
-    }
-
     /// Waits until [`Network::receive`] may have a datagram. Cancel safe.
-    pub(crate) async fn ready(&mut self) {
+    pub(super) async fn ready(&mut self) {
         tokio::select! {
             _ready = self.sockets.udp.readable() => {}
             () = self.streams.receive(&mut self.streamed) => {}
@@ -47,7 +42,7 @@ impl Network {
     }
 
     /// Passes the waiting datagrams to `handle`, and returns whether there may be more.
-    pub(crate) fn receive(&mut self, mut handle: impl FnMut(Endpoint, &[u8])) -> bool {
+    pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, &[u8])) -> bool {
         for (from, datagram) in std::mem::take(&mut self.streamed) {
             handle(Endpoint::tcp(from), &datagram);
         }
@@ -56,7 +51,7 @@ impl Network {
     }
 
     /// Drops the waiting UDP datagrams, and calls `count` for each.
-    pub(crate) fn discard(&self, mut count: impl FnMut()) {
+    pub(super) fn discard(&self, mut count: impl FnMut()) {
         for _ in 0..DISCARDED_BATCHES_MAX {
             let has_more = receive_batch(|buffer| self.sockets.udp.try_recv_from(buffer), |_, _| count());
             if !has_more {
@@ -67,7 +62,7 @@ impl Network {
 
     /// Sends a datagram without blocking, and returns whether that worked. If the main socket's buffer is full,
     /// `for_spare` has to rewrite it for the spare socket.
-    pub(crate) fn send(
+    pub(super) fn send(
         &mut self,
         transmit: Transmit,
         for_spare: impl FnOnce(Transmit) -> Option<Vec<u8>>,
@@ -85,7 +80,7 @@ impl Network {
     }
 
     /// Accepts connections again after an error. Call it every few seconds.
-    pub(crate) fn resume_accepting(&mut self) {
+    pub(super) fn resume_accepting(&mut self) {
         self.is_accepting = true;
     }
 }

@@ -17,8 +17,8 @@ use crate::net::{bind_socket, bind_udp_and_tcp};
 /// The failure detector's UDP socket and TCP listener, which have the same port.
 #[derive(Debug)]
 pub struct Sockets {
-    pub(crate) udp: UdpSocket,
-    pub(crate) tcp: TcpListener,
+    pub(super) udp: UdpSocket,
+    pub(super) tcp: TcpListener,
     /// Where both are bound.
     pub address: SocketAddr,
     /// A second handle to the UDP socket, because tokio won't send until it has seen the socket become ready.
@@ -109,12 +109,12 @@ impl Sockets {
     }
 
     /// Sends a datagram from the main socket, without blocking.
-    pub(crate) fn send(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+    pub(super) fn send(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.sender.send_to(datagram, self.mapped(to))
     }
 
     /// Sends a datagram from the spare socket, without blocking.
-    pub(crate) fn send_from_spare(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+    pub(super) fn send_from_spare(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
         let to = self.mapped(to);
         if let Some(spare) = &self.spare {
             match spare.send_to(datagram, &to.into()) {

@@ -34,7 +34,7 @@ type Received = (SocketAddr, Vec<u8>);
 
 /// The open connections, by remote address.
 #[derive(Debug)]
-pub(crate) struct Streams {
+pub(super) struct Streams {
     queues: BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>,
     received: (mpsc::Sender<Received>, mpsc::Receiver<Received>),
     tasks: JoinSet<SocketAddr>,
@@ -44,7 +44,7 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             queues: BTreeMap::new(),
             received: mpsc::channel(QUEUED_MAX),
@@ -54,7 +54,7 @@ impl Streams {
         }
     }
 
-    pub(crate) fn accept(&mut self, stream: TcpStream, mut from: SocketAddr) {
+    pub(super) fn accept(&mut self, stream: TcpStream, mut from: SocketAddr) {
         // A dual-stack listener reports IPv4 peers as mapped IPv6 addresses.
         from.set_ip(from.ip().to_canonical());
         let of_machine =
@@ -66,7 +66,7 @@ impl Streams {
     }
 
     /// Queues a datagram, and connects if necessary. Returns whether there was room.
-    pub(crate) fn send(&mut self, datagram: Vec<u8>, to: SocketAddr) -> bool {
+    pub(super) fn send(&mut self, datagram: Vec<u8>, to: SocketAddr) -> bool {
         if self.queues.get(&to).is_none_or(mpsc::Sender::is_closed) {
             self.open(to, None);
         }
@@ -74,7 +74,7 @@ impl Streams {
     }
 
     /// Waits for a datagram, and appends all that have arrived. Cancel safe.
-    pub(crate) async fn receive(&mut self, datagrams: &mut Vec<Received>) {
+    pub(super) async fn receive(&mut self, datagrams: &mut Vec<Received>) {
         loop {
             tokio::select! {
                 _count = self.received.1.recv_many(datagrams, QUEUED_MAX) => return,
@@ -146,7 +146,7 @@ async fn exchange(
 
 /// Finds out whether a port is open, by starting a TCP handshake and then resetting it. Returns `None` if
 /// nothing answers in time, or on any error other than a refusal.
-pub(crate) async fn test_port(address: SocketAddr, limit: Duration) -> Option<PortState> {
+pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<PortState> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
     platform::keep_half_open(&socket);
     let errors = platform::IcmpErrors::of(&socket, address.is_ipv6());

@@ -28,6 +28,15 @@ const LOCAL_BRIDGES: [&str; 12] = [
 /// Docker names an additional network's bridge `br-`, followed by this many hex digits.
 const DOCKER_ID_CHARS: usize = 12;
 
+/// This machine on its networks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Interfaces {
+    /// The host names and addresses by which node names may refer to it, apart from loopback.
+    pub hosts: BTreeSet<String>,
+    /// All of its addresses, with their subnets.
+    pub addresses: Vec<InterfaceAddress>,
+}
+
 /// An address of an interface that is up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterfaceAddress {
@@ -97,12 +106,16 @@ impl InterfaceAddress {
     }
 }
 
-/// Returns the host names and addresses by which node names may refer to this machine, apart from loopback.
-pub fn local_hosts() -> BTreeSet<String> {
-    // Every machine with Docker has 172.17.0.1.
-    let addresses = InterfaceAddress::all().into_iter().filter(|address| !address.is_local());
-    let name = gethostname::gethostname().to_string_lossy().into_owned();
-    addresses.map(|it| it.address.addr().to_string()).chain([name]).collect()
+impl Interfaces {
+    /// Reads this machine's addresses and its name.
+    pub fn read() -> Self {
+        let addresses = InterfaceAddress::all();
+        // Every machine with Docker has 172.17.0.1.
+        let shared = addresses.iter().filter(|address| !address.is_local());
+        let name = gethostname::gethostname().to_string_lossy().into_owned();
+        let hosts = shared.map(|it| it.address.addr().to_string()).chain([name]).collect();
+        Self { hosts, addresses }
+    }
 }
 
 impl fmt::Display for InterfaceAddress {

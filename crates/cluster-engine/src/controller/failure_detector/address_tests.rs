@@ -9,7 +9,7 @@
 //! its addresses is always tested, because it has probably announced the wrong one.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     ops::Bound,
     sync::Arc,
@@ -18,38 +18,22 @@ use std::{
 
 use cluster_core::{Member, NodeName, membership::TestedHosts};
 use cluster_detector::{ADDRESSES_MAX, Detector};
-use futures_util::future::join_all;
-use tokio::task::JoinSet;
 
 use crate::{
     address_problem::AddressProblem,
-    driver::streams::test_port,
+    controller::{input::AddressOutcome, output::AddressTest},
     net::{InterfaceAddress, host_and_port},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How many members take their turn per interval.
 const MEMBERS_MAX: usize = 32;
-/// The timeout for one attempt. Linux resends a lost SYN after one second.
-const ATTEMPT_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
 pub(super) struct AddressTests {
     members: BTreeMap<NodeName, Paths>,
     /// The member that had the last turn, and when the next turns are due.
     turn: Option<(NodeName, Instant)>,
-    tests: JoinSet<(NodeName, Outcome)>,
-}
-
-/// The result of one test.
-#[derive(Debug)]
-pub(super) enum Outcome {
-    /// Some path to the machine has worked throughout. Has each address, with whether it works.
-    Tested(BTreeMap<IpAddr, bool>),
-    /// Nothing has answered, not even at the detector's address.
-    Silence,
-    /// No path has worked both times. The machine may have died or been paused, which is for the detector to decide.
-    Inconclusive,
 }
 
 #[derive(Debug)]
@@ -195,10 +179,16 @@ impl AddressTests {
         }
     }
 
-    /// Starts the tests that are due.
-    pub(super) fn start_due(&mut self, detector: &Detector, serves_endpoints: bool, now: Instant) {
+    /// Returns the tests that are due. Pass their results to [`Self::handle_outcome`].
+    pub(super) fn take_due(
+        &mut self,
+        detector: &Detector,
+        serves_endpoints: bool,
+        now: Instant,
+    ) -> Vec<AddressTest> {
+        let mut tests = Vec::new();
         if self.turn.as_ref().is_some_and(|(_, due)| now < *due) {
-            return;
+            return tests;
         }
 
         // Continue after the last member, or wrap around at the end.
@@ -223,24 +213,12 @@ impl AddressTests {
                 paths.addresses.contains_key(&daemon.ip()) && !detector.is_local_host(daemon.ip());
             let is_ours = |ip: &IpAddr| is_remote && detector.is_local_host(*ip);
             let mut addresses = paths.addresses.clone();
-            let ours =
-                Vec::from_iter(addresses.extract_if(.., |ip, _| is_ours(ip)).map(|(ip, _)| (ip, false)));
+            let shadowed = addresses.extract_if(.., |ip, _| is_ours(ip)).map(|(ip, _)| ip).collect();
 
             paths.progress = Progress::Testing;
-            let name = name.clone();
-            self.tests.spawn(async move {
-                let mut outcome = test(addresses, daemon).await;
-                if let Outcome::Tested(tested) = &mut outcome {
-                    tested.extend(ours);
-                }
-                (name, outcome)
-            });
+            tests.push(AddressTest { name: name.clone(), addresses, daemon, shadowed });
         }
-    }
-
-    /// Waits for the next test to end. Pass it to [`Self::handle_outcome`]. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<(NodeName, Outcome)> {
-        self.tests.join_next().await?.ok()
+        tests
     }
 
     /// Returns what a test says about a member's addresses. Silence only counts if the member `is_relayed`, because then
@@ -248,19 +226,19 @@ impl AddressTests {
     pub(super) fn handle_outcome(
         &mut self,
         name: &NodeName,
-        outcome: Outcome,
+        outcome: AddressOutcome,
         is_relayed: bool,
     ) -> Option<TestedHosts> {
         let paths = self.members.get_mut(name)?;
         paths.progress = Progress::Tested;
         let mut tested = match outcome {
-            Outcome::Tested(tested) => tested,
+            AddressOutcome::Tested(tested) => tested,
             // That's worth a warning. But it may be only our path that is broken, so the member stays an endpoint.
-            Outcome::Silence => {
+            AddressOutcome::Silence => {
                 paths.are_all_silent = paths.are_endpoints && is_relayed;
                 return None;
             }
-            Outcome::Inconclusive => return None,
+            AddressOutcome::Inconclusive => return None,
         };
 
         // Skip any addresses that the member has dropped since.
@@ -280,34 +258,4 @@ impl AddressTests {
 fn direct_address(detector: &Detector, name: &NodeName, now: Instant) -> Option<IpAddr> {
     let daemon = detector.address(name)?;
     (!detector.is_relayed(name, now)).then_some(daemon.ip())
-}
-
-/// Tests each address, which works unless it fails twice.
-async fn test(mut addresses: BTreeMap<IpAddr, Option<u16>>, daemon: SocketAddr) -> Outcome {
-    addresses.entry(daemon.ip()).or_default();
-    let first = failing(addresses.keys().map(|ip| SocketAddr::new(*ip, daemon.port())).collect()).await;
-    if first.is_empty() {
-        return Outcome::Tested(addresses.into_keys().map(|ip| (ip, true)).collect());
-    }
-
-    // On some networks, a firewall only lets the application's port through.
-    let second = addresses.iter().map(|(ip, port)| match port {
-        Some(port) if first.contains(ip) => SocketAddr::new(*ip, *port),
-        _ => SocketAddr::new(*ip, daemon.port()),
-    });
-    let second = failing(Vec::from_iter(second)).await;
-    let silent = BTreeSet::from_iter(first.intersection(&second).copied());
-    if silent.len() == addresses.len() {
-        Outcome::Silence
-    } else if first.union(&second).count() == addresses.len() {
-        Outcome::Inconclusive
-    } else {
-        Outcome::Tested(addresses.into_keys().map(|ip| (ip, !silent.contains(&ip))).collect())
-    }
-}
-
-async fn failing(addresses: Vec<SocketAddr>) -> BTreeSet<IpAddr> {
-    let test =
-        |address| async move { test_port(address, ATTEMPT_MAX).await.is_none().then_some(address.ip()) };
-    join_all(addresses.into_iter().map(test)).await.into_iter().flatten().collect()
 }

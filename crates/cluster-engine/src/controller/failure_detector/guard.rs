@@ -5,20 +5,18 @@
 //! `docs/guides/dead-machines.md`.
 //!
 //! The Erlang node that started the daemon, its *parent process*, owns the connections. So it tests and
-//! closes them for the guard, as an [`ErlangNode`].
+//! closes them for the guard, as an [`ErlangNode`](crate::ErlangNode).
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use cluster_core::{NodeName, Obstacle, Reason, membership::Effect};
-use cluster_detector::{ConnectionTest, GuardOutput, Protocol};
-use tokio::task::JoinSet;
-use tracing::{debug, info, warn};
+use cluster_detector::{GuardOutput, Protocol};
+use tracing::{info, warn};
 
-use crate::desired::{DisconnectAfter, ErlangNode};
+use crate::controller::output::DetectorOutput;
 
 /// The share of a dial's deadline that it may spend waiting for permission. The rest is for connecting.
 const WAIT_SHARE: f64 = 0.4;
@@ -26,11 +24,8 @@ const WAIT_SHARE: f64 = 0.4;
 /// stops is briefly one.
 const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
-#[derive(Debug)]
-pub(super) struct GuardRuntime {
-    node: Arc<dyn ErlangNode>,
-    /// The connection test that the parent process is running.
-    tests: JoinSet<Option<ConnectionTest>>,
+#[derive(Debug, Default)]
+pub(super) struct GuardedDials {
     /// Dials that are waiting for permission, and when each was requested.
     held: BTreeMap<NodeName, Vec<(Effect, Instant)>>,
     /// Dials that the guard has ruled on, until the controller takes them.
@@ -42,18 +37,7 @@ pub(super) struct GuardRuntime {
     has_warned: bool,
 }
 
-impl GuardRuntime {
-    pub(super) fn new(options: &DisconnectAfter) -> Self {
-        Self {
-            node: Arc::clone(&options.node),
-            tests: JoinSet::new(),
-            held: BTreeMap::new(),
-            decided: Vec::new(),
-            obstacles: BTreeMap::new(),
-            has_warned: false,
-        }
-    }
-
+impl GuardedDials {
     /// Holds a dial back until the guard has ruled on it. It then appears in `decided`.
     pub(super) fn hold(&mut self, protocol: &mut Protocol, effect: Effect, is_new: bool, now: Instant) {
         if let Effect::Connect { node, deadline, .. } = &effect {
@@ -66,11 +50,6 @@ impl GuardRuntime {
     pub(super) fn cancel(&mut self, is_cancelled: impl Fn(&Effect) -> bool) {
         self.held.values_mut().for_each(|held| held.retain(|(effect, _)| !is_cancelled(effect)));
         self.decided.retain(|(effect, _)| !is_cancelled(effect));
-    }
-
-    /// Waits for the running test's result, or returns `None` if there is no test. Cancel safe.
-    pub(super) async fn next_test(&mut self) -> Option<Option<ConnectionTest>> {
-        Some(self.tests.join_next().await?.ok().flatten())
     }
 
     /// Logs each lasting obstacle once. Nodes with the same cause share a line.
@@ -97,15 +76,15 @@ impl GuardRuntime {
         }
     }
 
-    /// Carries out what the guard has decided.
-    pub(super) fn execute(&mut self, output: GuardOutput, now: Instant) {
+    /// Carries out what the guard has decided, and returns what the Erlang node has to do for that.
+    pub(super) fn execute(&mut self, output: GuardOutput, now: Instant) -> Option<DetectorOutput> {
         match output {
-            GuardOutput::Test(limit) => drop(self.tests.spawn(test(Arc::clone(&self.node), limit))),
+            GuardOutput::Test(limit) => return Some(DetectorOutput::TestConnections(limit)),
             GuardOutput::Close(nodes) => {
-                self.node.close_connections(&nodes);
-                for node in nodes {
+                for node in &nodes {
                     warn!(%node, reason = "no connected node reaches its machine", "connection closed");
                 }
+                return Some(DetectorOutput::CloseConnections(nodes));
             }
             GuardOutput::Kept(node, reason) => {
                 let help = reason.help();
@@ -122,19 +101,6 @@ impl GuardRuntime {
                 }
             }
         }
-    }
-}
-
-async fn test(node: Arc<dyn ErlangNode>, limit: Duration) -> Option<ConnectionTest> {
-    match node.test_connections(limit).await {
-        Ok(test) => {
-            debug!(connected = ?test.connected, silent = ?test.silent, "connections tested");
-            Some(test)
-        }
-        // The guard reports the failure itself, along with its consequences.
-        Err(error) => {
-            debug!(%error, "cannot test the connections");
-            None
-        }
+        None
     }
 }

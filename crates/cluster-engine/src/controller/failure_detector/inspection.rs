@@ -1,16 +1,15 @@
 //! Answers the API's questions about the failure detector: paths to members, daemon versions and secrets.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Instant};
 
 use cluster_core::{Explanation, NodeName, SecretHolder};
 use cluster_detector::Version;
 
 use super::FailureDetector;
-use crate::clock;
 
 impl FailureDetector {
     /// Adds what the detector knows about a member to its explanation.
-    pub(crate) fn explain(&self, explanation: &mut Explanation) {
+    pub(crate) fn explain(&self, explanation: &mut Explanation, now: Instant) {
         if let Some(detector) = self.protocol.detector() {
             explanation.failure_detector_address = detector.address(&explanation.name);
             explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
@@ -31,7 +30,7 @@ impl FailureDetector {
             }
 
             if let Some(guard) = self.protocol.guard() {
-                explanation.disconnect = guard.explain(detector, &explanation.name, clock::now().instant);
+                explanation.disconnect = guard.explain(detector, &explanation.name, now);
                 explanation.disconnect_obstacles =
                     (explanation.name == *detector.name()).then(|| guard.obstacles(detector));
             }

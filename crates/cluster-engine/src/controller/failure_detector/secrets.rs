@@ -1,4 +1,4 @@
-//! Rereads the failure detector's secrets, and notices the members that a change of them has cut off.
+//! Changes the failure detector's secrets, and notices the members that this has cut off.
 
 use std::{
     collections::BTreeSet,
@@ -6,13 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Reason};
+use cluster_core::{Liveness, NodeName};
 use cluster_detector::Protocol;
-use cluster_types::SecretError;
-use tokio::task::JoinSet;
 use tracing::{info, warn};
-
-use crate::desired::DetectorOptions;
 
 /// Advice for members that stopped answering when the secret changed.
 pub const SECRET_CHANGE_HELP: &str = "if they don't have the new secret, restore the previous one; then rotate it with \
@@ -25,9 +21,6 @@ const LOSS_WITHIN: Duration = Duration::from_secs(30);
 /// The secrets in use.
 pub(super) struct Secrets {
     values: Vec<String>,
-    /// The read that's in flight. It runs on its own thread, because a file system can hang.
-    read: JoinSet<Result<Vec<String>, SecretError>>,
-    has_error: bool,
     last_change: Option<Change>,
     /// The members that stopped answering after a change had ended our session with them.
     lost: BTreeSet<NodeName>,
@@ -42,37 +35,10 @@ struct Change {
 
 impl Secrets {
     pub(super) fn new(values: Vec<String>) -> Self {
-        Self { values, read: JoinSet::new(), has_error: false, last_change: None, lost: BTreeSet::new() }
+        Self { values, last_change: None, lost: BTreeSet::new() }
     }
 
-    /// Starts reading the secrets, and discards the result of any earlier read.
-    pub(super) fn start_read(&mut self, config: &DetectorOptions) {
-        let config = config.clone();
-        self.read.detach_all();
-        self.read.spawn_blocking(move || config.read_secrets());
-    }
-
-    pub(super) fn is_reading(&self) -> bool {
-        !self.read.is_empty()
-    }
-
-    /// Waits for the read in flight. Returns the secrets if they have changed. Cancel safe.
-    pub(super) async fn changed(&mut self) -> Option<Vec<String>> {
-        let result = self.read.join_next().await?.ok()?;
-        if let Err(error) = &result
-            && !self.has_error
-        {
-            let help = "restore the secret, and let this process's user read it";
-            warn!(
-                err = Reason::from_error(error).message(),
-                help, "failure detector keeps its previous secret"
-            );
-        }
-        self.has_error = result.is_err();
-        result.ok().filter(|values| *values != self.values)
-    }
-
-    /// Switches the protocol to new secrets. `timeout` is the detector's.
+    /// Switches the protocol to these secrets, if they are new. `timeout` is the detector's.
     pub(super) fn apply(
         &mut self,
         values: Vec<String>,
@@ -80,6 +46,10 @@ impl Secrets {
         timeout: Duration,
         now: Instant,
     ) {
+        if values == self.values {
+            return;
+        }
+
         let added = values.iter().filter(|value| !self.values.contains(value)).count();
         let removed = self.values.iter().filter(|value| !values.contains(value)).count();
         info!(added, removed, "secret changed");

@@ -5,14 +5,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     sync::Arc,
+    time::Instant,
 };
 
 use cluster_core::{Completeness, Node, NodeList, NodeName, Report, TopologyName, View};
-use cluster_detector::{ADVERTISE_ATTRIBUTE, Hosts, Protocol, Seed};
+use cluster_detector::{ADVERTISE_ATTRIBUTE, Hosts, Lookup, Protocol, Seed};
 use tracing::warn;
 
-use crate::{clock, desired::DesiredTopology, driver::lookups::Lookups, net::host_and_port};
+use crate::{desired::DesiredTopology, net::host_and_port};
 
 /// How many of a source's nodes are kept as seeds. A single running one is enough.
 const NODES_MAX: usize = 256;
@@ -24,10 +26,9 @@ type Part = Option<Arc<str>>;
 ///
 /// Each seed has the name `seed@HOST` or `seed@HOST:PORT` here, so that it can be looked up like a member.
 #[derive(Debug, Default)]
-pub(super) struct Seeds {
+pub(super) struct SeedLists {
     topologies: BTreeMap<TopologyName, Source>,
     hosts: Hosts,
-    lookups: Lookups,
     /// Seeds whose failed lookup has been logged.
     unresolved: BTreeSet<NodeName>,
 }
@@ -39,7 +40,7 @@ struct Source {
     reported: Option<BTreeMap<(Part, NodeName), Node>>,
 }
 
-impl Seeds {
+impl SeedLists {
     /// Replaces the topologies. A strategy that keeps running won't repeat its nodes, so they stay.
     pub(super) fn configure(&mut self, topologies: &BTreeMap<TopologyName, DesiredTopology>) {
         let mut previous = std::mem::take(&mut self.topologies);
@@ -79,7 +80,7 @@ impl Seeds {
     }
 
     /// Passes the current addresses of each topology's seeds on, and starts looking up any new host names.
-    pub(super) fn update(&mut self, protocol: &mut Protocol) {
+    pub(super) fn update(&mut self, protocol: &mut Protocol, now: Instant) {
         let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
         for (topology, source) in &self.topologies {
             let mut seeds = Vec::new();
@@ -93,7 +94,7 @@ impl Seeds {
                 }
                 seeds.extend(ips.into_iter().map(|ip| Seed { ip: Some(ip), port, is_ready }));
             }
-            protocol.set_seeds(topology, seeds, source.reported.is_some(), clock::now().instant);
+            protocol.set_seeds(topology, seeds, source.reported.is_some(), now);
         }
 
         for name in &unused {
@@ -109,24 +110,29 @@ impl Seeds {
         }
     }
 
-    /// Waits for a lookup to bring a result. Cancel safe.
-    pub(super) async fn next(&mut self) {
-        let name = loop {
-            self.lookups.start(|| self.hosts.poll_lookup());
-            let Some((lookup, addresses)) = self.lookups.next().await else {
-                return std::future::pending().await;
-            };
-            let is_current = self.hosts.handle_lookup(&lookup, addresses);
-            if is_current {
-                break lookup.node;
-            }
-        };
+    pub(super) fn poll_lookup(&mut self) -> Option<Lookup> {
+        self.hosts.poll_lookup()
+    }
 
-        let has_no_address = self.hosts.location(&name).unwrap_or_default().hosts.is_empty();
-        if has_no_address && !self.unresolved.contains(&name) {
-            warn!(seed = name.host(), help = "correct the name, or add it to DNS", "seed has no address");
-            self.unresolved.insert(name);
+    pub(super) fn handle_lookup(
+        &mut self,
+        lookup: &Lookup,
+        addresses: Vec<IpAddr>,
+        protocol: &mut Protocol,
+        now: Instant,
+    ) {
+        let is_current = self.hosts.handle_lookup(lookup, addresses);
+        if !is_current {
+            return;
         }
+
+        let name = &lookup.node;
+        let has_no_address = self.hosts.location(name).unwrap_or_default().hosts.is_empty();
+        if has_no_address && !self.unresolved.contains(name) {
+            warn!(seed = name.host(), help = "correct the name, or add it to DNS", "seed has no address");
+            self.unresolved.insert(name.clone());
+        }
+        self.update(protocol, now);
     }
 }
 

@@ -1,0 +1,235 @@
+//! Starts the strategies and connectors, and passes what they report to the membership.
+
+use cluster_core::{
+    Health, Now, Report, TopologyName, View,
+    membership::{ConnectorId, ConnectorInput},
+};
+use cluster_types::{LocalReport, StopReason, plugin::InstanceStatus};
+use tracing::{debug, warn};
+
+use super::{
+    Controller,
+    instance::{STOP_MAX, health_for_exit},
+    mailbox::InstanceEvent,
+    spec::InstanceId,
+};
+use crate::{
+    fitness::Sign,
+    restart::{ExitReason, RestartDecision},
+};
+
+impl Controller {
+    /// Starts the instances that are due.
+    pub(super) fn start_due(&mut self, now: Now) {
+        let mut failed = Vec::new();
+
+        // Connectors sort last but start first, because they're needed as soon as a node is known.
+        for instance in self.instances.values_mut().rev() {
+            if instance.due().is_none_or(|due| due > now.instant) {
+                continue;
+            }
+
+            self.starts += 1;
+            let started = instance.start(&self.ctx, self.starts, now.instant);
+            match (&instance.spec.id, started) {
+                (InstanceId::Strategy(topology), Ok(())) => {
+                    self.membership.strategy_started(topology, now);
+                    self.membership.set_health(topology, Health::Starting, None, now);
+                    debug!(%topology, strategy = instance.spec.plugin.name, "strategy started");
+                }
+                (InstanceId::Connector(id), Ok(())) => {
+                    self.membership.handle_connector(*id, ConnectorInput::Started, now);
+                    debug!(connector = instance.spec.plugin.name, "connector started");
+                }
+                (id, Err(exit)) => failed.push((id.clone(), exit)),
+            }
+        }
+
+        for (id, exit) in failed {
+            self.on_exit(&id, &exit, now);
+        }
+
+        // To the membership, such a topology looks like one with `seeds = true`, whose reports have no nodes.
+        for topology in std::mem::take(&mut self.due_without_strategy) {
+            self.membership.strategy_started(&topology, now);
+            self.membership.set_health(&topology, Health::Running, None, now);
+            self.on_report(&topology, Report::Reset(View::partial([])), now);
+        }
+    }
+
+    /// Handles everything that was waiting in the mailbox.
+    pub(super) fn drain_mailbox(&mut self, now: Now) {
+        let is_stopping = self.is_stopping();
+        let drained = self.ctx.mailbox.drain();
+        for (topology, pending) in drained.reports {
+            let id = InstanceId::Strategy(topology.clone());
+            if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
+                self.on_sign(&id, pending.sign(), now);
+                self.ctx.status.record_report(&topology, now.wall);
+                for report in pending.reports {
+                    self.on_report(&topology, report, now);
+                }
+            }
+        }
+
+        for (start, event) in drained.events {
+            let has_exited = matches!(event, InstanceEvent::Exited(_));
+            match self.instances.values_mut().find(|instance| instance.is_live(start)) {
+                Some(instance) if has_exited && is_stopping => instance.detach(),
+                Some(instance) if instance.is_current(start) => {
+                    let id = instance.spec.id.clone();
+                    self.on_instance_event(&id, event, now);
+                }
+                // An instance that is being replaced has exited, so its successor can start early.
+                Some(instance) if has_exited => instance.on_replaced_exit(now.instant),
+                // An instance that a reload removed.
+                None if has_exited => self.stopping.retain(|(instance, _)| !instance.is_live(start)),
+                // A late event from an earlier start.
+                _ => {}
+            }
+        }
+
+        // One of these reports may be what a pending removal was waiting for.
+        self.remove_due(now);
+        if drained.dropped > 0 {
+            warn!(
+                dropped = drained.dropped,
+                "connectors report too many connection changes; some were dropped"
+            );
+        }
+    }
+
+    fn on_report(&mut self, topology: &TopologyName, mut report: Report, now: Now) {
+        if let Some(detector) = &mut self.detector {
+            detector.handle_report(topology, &mut report, now.instant);
+        }
+        // The topology's status explains why any nodes were refused.
+        let refused = self.membership.handle_report(topology, report, now);
+        let has_accepted_all = refused == Ok(0);
+        self.ctx.status.record_view(topology, has_accepted_all, now.wall);
+    }
+
+    fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent, now: Now) {
+        if let Some(sign) = event.sign(id) {
+            self.on_sign(id, sign, now);
+        }
+
+        match (id, event) {
+            // Counters travel with the health, so `Starting` only means that a strategy has counted something before
+            // it had a health to report. The other two events only make sense for connectors.
+            (
+                InstanceId::Strategy(_),
+                InstanceEvent::Status(InstanceStatus { health: Health::Starting, .. })
+                | InstanceEvent::Connector(_)
+                | InstanceEvent::Local(_),
+            ) => {}
+            (InstanceId::Strategy(topology), InstanceEvent::Status(status)) => {
+                let InstanceStatus { health, reason, is_failing, .. } = status;
+                self.membership.set_failing(topology, is_failing, now);
+                self.ctx.status.record_health(topology, health, reason.as_ref());
+                // The reason still shows, as a note.
+                let is_harmless = health == Health::Degraded && self.active.is_strategy_optional(topology);
+                self.membership.set_health(
+                    topology,
+                    if is_harmless { Health::Running } else { health },
+                    reason,
+                    now,
+                );
+            }
+            (
+                InstanceId::Connector(connector),
+                InstanceEvent::Status(InstanceStatus { health, reason, .. }),
+            ) => {
+                let problem = if matches!(health, Health::Degraded | Health::Denied) {
+                    Some((health, reason.unwrap_or_else(|| "the connector gave no reason".into())))
+                } else {
+                    None
+                };
+                self.membership.handle_connector(*connector, ConnectorInput::Health(problem), now);
+            }
+            (InstanceId::Connector(connector), InstanceEvent::Local(report)) => {
+                self.on_local_report(*connector, report, now);
+            }
+            (InstanceId::Connector(connector), InstanceEvent::Connector(input)) => {
+                if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
+                    (&mut self.detector, &input)
+                {
+                    // The node has connected, so cancel any dial that `disconnect_after` is holding back.
+                    detector.protocol.end_wait(node);
+                }
+                self.membership.handle_connector(*connector, input, now);
+            }
+            (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit, now),
+        }
+    }
+
+    fn on_sign(&mut self, id: &InstanceId, sign: Sign, now: Now) {
+        let Some(instance) = self.instances.get_mut(id) else { return };
+        let before = instance.fitness;
+        instance.fitness = before.after(sign, now.instant);
+
+        if instance.fitness != before {
+            self.publish_fitness();
+        }
+    }
+
+    /// Tells other threads how fit each topology's strategy and connector are.
+    pub(super) fn publish_fitness(&self) {
+        let mut fitness = Vec::new();
+        for instance in self.instances.values() {
+            fitness
+                .extend(instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.fitness)));
+        }
+        self.ctx.status.set_fitness(fitness);
+    }
+
+    /// Handles a connector's report about the local node.
+    fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport, now: Now) {
+        self.ctx.local_node.on_report(connector, report);
+        self.publish_local_node(now);
+    }
+
+    /// Handles an instance's exit, or a failed start.
+    fn on_exit(&mut self, id: &InstanceId, exit: &ExitReason, now: Now) {
+        let random = self.random.f64();
+        let Some(instance) = self.instances.get_mut(id) else {
+            return;
+        };
+
+        let decision = instance.on_exit(exit, now.instant, random);
+        let (health, reason) = health_for_exit(exit, &decision, now.instant);
+        debug!(instance = instance.spec.label(), %reason, "instance exited");
+
+        match id {
+            InstanceId::Strategy(topology) => {
+                if matches!(decision, RestartDecision::RestartAt(_)) {
+                    self.ctx.status.record_restarts(topology, instance.restarts.count);
+                }
+                if *exit != ExitReason::Finished {
+                    self.ctx.status.record_failure(topology);
+                }
+                self.membership.strategy_stopped(topology, now);
+                self.membership.set_health(topology, health, Some(reason), now);
+            }
+            InstanceId::Connector(connector) => {
+                self.ctx.meters.connector_restarted(&instance.spec.plugin.name);
+
+                // If this connector was our view of the local node, we can't vouch for the node any more.
+                let down = LocalReport::Down(reason.clone().context("the node's connector is not running"));
+                self.membership.handle_connector(*connector, ConnectorInput::Stopped { reason }, now);
+                self.on_local_report(*connector, down, now);
+            }
+        }
+    }
+
+    /// Stops an instance for good. The node itself keeps running, so nothing is announced.
+    pub(super) fn stop_instance(&mut self, id: &InstanceId, now: Now) {
+        if let Some(mut instance) = self.instances.remove(id) {
+            instance.stop(StopReason::Restart);
+            if instance.is_running() {
+                self.stopping.push((instance, now.instant + STOP_MAX));
+            }
+            self.publish_fitness();
+        }
+    }
+}
