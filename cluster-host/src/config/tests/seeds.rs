@@ -48,7 +48,7 @@ fn each_mistake_gets_one_error_at_its_line_and_key() {
         ("seeds = ['10.0.0.2', 5]", "3: seeds[1]: expected a string"),
         ("seeds = ['${UNSET}']", "3: seeds[0]: environment variable UNSET is not set"),
         ("seeds = ['10.0.0.2']\n[topologies.default]\nseeds = ['10.0.0.3']", "3: seeds: is also set in"),
-        ("[topologies.a]\nseeds = 'x'", "4: topologies.a.seeds: expected `true`, or a list"),
+        ("[topologies.a]\nseeds = 'x'", "4: topologies.a.seeds: expected `false`, `true`, or a list"),
         ("[topologies.a]\nconnect = 'none'", "3: topologies.a.strategy: missing"),
         ("[topologies.a]\nseeds = []", "3: topologies.a.strategy: missing"),
         ("[topologies.a]\nseeds = true", "3: topologies.a.strategy: missing"),

@@ -1,13 +1,12 @@
 //! Turns serde's errors into ones that a user can act on, with the help of the config and its schema.
 
+use cluster_types::{ConfigError, nearest, suggestion};
 use serde_json::Value;
 
 use super::{
-    ConfigError, nearest,
     path::{Step, locate, render},
     schema::Subschemas,
     serde_error::{in_words, quoted},
-    suggestion,
 };
 
 /// A config that failed to parse, and the JSON schema of its type.
