@@ -6,16 +6,15 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use cluster_core::{
-    Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot,
-    membership::{ConnectorInput, Effect, OperationId, Outcome},
-};
+use cluster_core::{Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot};
 use cluster_detector::{Detector, Endpoint, NameConflict, Transport};
-use cluster_sdk::LocalNode;
+use cluster_sdk::{Operation, host::OperationOutcome};
+use libcluster_engine::controller::{self, DetectorInput, Stop};
 
 use crate::{
     clock::Clock,
-    daemon::{DETECTOR_PORT, Daemon, Loss, Probe, take_probes},
+    config::{Config, DETECTOR_PORT},
+    daemon::{Daemon, Launch, Loss, Probe, SavedState, Work},
     host::{Application, Datagram, Host, Input},
     options::Options,
     oracle,
@@ -25,6 +24,8 @@ use crate::{
 
 /// Longest time until a lost connection is noticed.
 const CONNECTION_LOSS: Duration = Duration::from_secs(3);
+/// How long a daemon gets to exit before its successor starts.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Datagrams that the kernel keeps for a process that is frozen.
 const SOCKET_DATAGRAMS_MAX: usize = 256;
 
@@ -136,24 +137,35 @@ impl Cluster {
 
     /// Starts a node, and its daemon without saved state.
     pub fn start(&mut self, host: usize) {
-        self.hosts[host].saved = Snapshot::default();
-        self.hosts[host].saved_peers.clear();
+        self.await_exit(host);
+        self.hosts[host].saved = SavedState::default();
         self.boot(host);
     }
 
-    /// Starts a node, and its daemon with the state that the last one has saved.
+    /// Starts a machine with its node, and its daemon with the state that the last one has saved.
     pub fn boot(&mut self, host: usize) {
-        let machine = &mut self.hosts[host];
-        let since_1970 = machine.clock.at(self.now).wall.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let incarnation = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-        machine.application = Application { incarnation, ..Application::default() };
-        self.start_daemon(host);
+        self.await_exit(host);
+        self.hosts[host].application =
+            Application { incarnation: self.new_incarnation(host), ..Application::default() };
+        self.start_daemon(host, false, None);
     }
 
     /// Kills a daemon, and starts it again with its saved state. Its node runs on.
     pub fn restart_daemon(&mut self, host: usize) {
         self.crash(host);
-        self.start_daemon(host);
+        self.resume_daemon(host);
+    }
+
+    /// Starts a daemon again with its saved state, once the last one has exited. Its node has been running throughout.
+    pub fn resume_daemon(&mut self, host: usize) {
+        self.await_exit(host);
+
+        // An application that wasn't seen running may have been restarted meanwhile, so it counts as a new start.
+        let saved = self.hosts[host].saved.members.local().map(|member| member.state);
+        if !matches!(saved, Some(MemberState::Up | MemberState::Leaving)) {
+            self.hosts[host].application.incarnation = self.new_incarnation(host);
+        }
+        self.start_daemon(host, true, None);
     }
 
     /// Starts a node again on another machine, while its earlier incarnation runs on. Returns the number that the
@@ -166,8 +178,7 @@ impl Cluster {
         // The clock may have been ahead at the first start, so it does not give the later incarnation.
         let incarnation = self.hosts[earlier].application.incarnation + 1;
         self.hosts[host].application = Application { incarnation, ..Application::default() };
-        self.hosts[host].saved = Snapshot::default();
-        self.start_daemon(host);
+        self.start_daemon(host, false, Some(incarnation));
         earlier
     }
 
@@ -177,81 +188,106 @@ impl Cluster {
         self.plan(Duration::ZERO, host, Input::Timeout);
     }
 
-    /// Begins or cancels the draining of a node.
+    /// Begins or cancels the draining of a node, as soon as its daemon answers.
     pub fn set_draining(&mut self, host: usize, is_draining: bool) {
-        self.hosts[host].application.is_draining = is_draining;
-        self.plan(Duration::ZERO, host, Input::Timeout);
+        self.handle(Planned { host, start: self.hosts[host].start, input: Input::Drain(is_draining) });
     }
 
-    /// Returns a node as its daemon and its check find it.
-    fn local_node(&self, host: usize) -> LocalNode {
-        let Host { name, address, application, daemon, .. } = &self.hosts[host];
-        let is_alone = daemon.as_ref().is_none_or(|daemon| daemon.connections.is_empty());
-        let is_failing = application.is_failing || (self.options.needs_peers && is_alone);
-        LocalNode::default()
-            .with_cluster("shop".to_owned())
-            .with_name(Some(name.clone()))
-            .with_incarnation(application.incarnation)
-            .with_addresses(vec![address.to_string()])
-            .with_leaving(application.is_draining)
-            .with_failure(is_failing.then(|| "its check fails".to_owned()))
-    }
-
-    fn start_daemon(&mut self, host: usize) {
-        self.starts += 1;
-        let (local, seed) = (self.local_node(host), self.random.u64(..));
+    /// Restarts an application so quickly that its check never fails. That ends its drain.
+    pub fn restart_application(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
-        let now = machine.clock.at(self.now);
-        let mut daemon = Daemon::new(&self.options, local, machine.saved.clone(), seed, now);
-        if let Some(detector) = &mut daemon.detector {
-            detector.set_local_hosts([machine.address.into()].into());
-            detector.restore_peers(machine.saved_peers.clone(), now.instant);
-        }
-        machine.leaving = None;
-        machine.daemon = Some(daemon);
-        if self.options.polls {
-            self.plan(Duration::ZERO, host, Input::Poll);
-        }
-        self.follow(host);
-    }
-
-    /// Replaces the strategies of a daemon that announce its node, as a reload does.
-    pub fn reload(&mut self, host: usize) {
-        let now = self.hosts[host].clock.at(self.now);
-        if let Some(daemon) = &mut self.hosts[host].daemon {
-            daemon.reload(&self.options, self.random.u64(..), now);
+        machine.application.is_draining = false;
+        if let Some(daemon) = &mut machine.process {
+            daemon.handle_application_exit(machine.clock.at(self.now));
             self.follow(host);
         }
     }
 
-    /// Gives a running daemon the current seeds, as a reload does that changes nothing else.
+    /// Returns the incarnation of a node that starts now: its machine's time, in milliseconds.
+    fn new_incarnation(&self, host: usize) -> u64 {
+        let since_1970 =
+            self.hosts[host].clock.at(self.now).wall.duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn start_daemon(&mut self, host: usize, is_same_boot: bool, incarnation: Option<u64>) {
+        self.starts += 1;
+        let machine = &mut self.hosts[host];
+        (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
+
+        let config = Config {
+            options: self.options.clone(),
+            name: machine.name.clone(),
+            address: machine.address,
+            edits: 0,
+        };
+        let seed = self.random.u64(..);
+        let launch = Launch { config, state: machine.saved.clone(), is_same_boot, incarnation, seed };
+        machine.process = Some(Daemon::new(launch, machine.clock.at(self.now)));
+        self.follow(host);
+        self.handle(Planned { host, start: self.starts, input: Input::Timeout });
+    }
+
+    /// Lets a daemon that is stopping exit, as a service manager would.
+    fn await_exit(&mut self, host: usize) {
+        let is_stopping = |this: &Self| this.hosts[host].process.is_some() && !this.runs(host);
+        let deadline = self.now + EXIT_TIME_MAX;
+        while is_stopping(self) && self.hosts[host].frozen.is_none() {
+            assert!(self.now < deadline, "the daemon of host {host} doesn't exit");
+            self.run_for(Duration::from_millis(1));
+        }
+        if is_stopping(self) {
+            self.crash(host);
+        }
+    }
+
+    /// Replaces the strategies of a daemon that announce its node, as a reload does after an edit of their options.
+    pub fn reload(&mut self, host: usize) {
+        let options = self.options.clone();
+        self.edit(host, |config| {
+            config.options = options;
+            config.edits += 1;
+        });
+    }
+
+    /// Gives a running daemon the current seeds, by a reload or in the next answer of their source.
     pub fn reload_seeds(&mut self, host: usize) {
+        let Options { seeds, unready_seeds, allow, .. } = self.options.clone();
+        self.edit(host, |config| {
+            config.options = Options { seeds, unready_seeds, allow, ..config.options.clone() }
+        });
+    }
+
+    /// Changes a running daemon's config file, and reloads it.
+    fn edit(&mut self, host: usize, edit: impl FnOnce(&mut Config)) {
         let now = self.hosts[host].clock.at(self.now);
-        if let Some(daemon) = &mut self.hosts[host].daemon {
-            daemon.configure_discovery(&self.options, now.instant);
+        if self.runs(host)
+            && let Some(daemon) = &mut self.hosts[host].process
+        {
+            let allow = daemon.config.options.allow.clone();
+            edit(&mut daemon.config);
+            if daemon.config.options.allow != allow {
+                daemon.rules.handle_exclusion();
+            }
+            daemon.reload(now);
+            daemon.report_seeds(now);
             self.follow(host);
         }
     }
 
     /// Ends a daemon without a leave message.
     pub fn crash(&mut self, host: usize) {
-        self.end_daemon(host);
+        self.close_connections(host);
+        let machine = &mut self.hosts[host];
+        if let Some(daemon) = machine.process.take() {
+            machine.saved = daemon.state;
+        }
     }
 
-    /// Saves a daemon's state, and takes it from its machine.
-    fn end_daemon(&mut self, host: usize) -> Option<Daemon> {
+    fn close_connections(&mut self, host: usize) {
         for other in 0..self.hosts.len() {
             self.disconnect(other, host, CONNECTION_LOSS);
         }
-
-        let machine = &mut self.hosts[host];
-        machine.leaving = None;
-        let mut daemon = machine.daemon.take()?;
-        let now = machine.clock.at(self.now).instant;
-        machine.saved_peers = daemon.detector.as_mut().and_then(|it| it.saved_peers(now)).unwrap_or_default();
-        machine.saved = daemon.membership.snapshot();
-        Some(daemon)
     }
 
     /// Ends a machine, which then answers no packet.
@@ -260,66 +296,46 @@ impl Cluster {
         self.hosts[host].has_power = false;
     }
 
-    /// Ends a daemon with leave messages.
+    /// Stops a daemon whose node leaves the cluster.
     pub fn stop(&mut self, host: usize) {
-        let access = self.access(host);
-        let machine = &mut self.hosts[host];
-        let Some(daemon) = &mut machine.daemon else { return };
-        if let Some(registry) = &mut daemon.registry
-            && let Some(withdrawal) = registry.leave()
-        {
-            self.store.perform(registry, withdrawal, access);
-        }
-        for _copy in 0..3 {
-            self.send_leave(host);
-        }
-
-        if let Some(mut detector) = self.end_daemon(host).and_then(|daemon| daemon.detector) {
-            detector.leave(self.hosts[host].clock.at(self.now).instant);
-            self.hosts[host].leaving = Some(detector);
-            self.continue_goodbye(host, Input::Timeout);
-        }
+        self.request_stop(host, Stop::Leave);
     }
 
-    /// Passes an input to a failure detector that is saying goodbye.
-    fn continue_goodbye(&mut self, host: usize, input: Input) {
-        let machine = &mut self.hosts[host];
-        let Some(mut detector) = machine.leaving.take() else { return };
-        let now = machine.clock.at(self.now).instant;
-        if let Input::Probe(transport, datagram) = input {
-            detector.handle_datagram(source(&datagram, transport), &datagram.content, now);
-        }
-        detector.handle_timeout(now);
-        detector.advance(now);
+    /// Stops a daemon as `SIGTERM` does. It decides by itself whether its node leaves.
+    pub fn terminate(&mut self, host: usize) {
+        self.request_stop(host, Stop::Automatic);
+    }
 
-        for probe in take_probes(&mut detector, now) {
-            self.send_probe(host, probe);
+    fn request_stop(&mut self, host: usize, how: Stop) {
+        // A service manager follows its signal with `SIGCONT`.
+        if self.hosts[host].frozen.is_some() {
+            self.resume_process(host);
         }
-        if detector.is_saying_goodbye() {
-            let due = self.hosts[host].clock.true_time(detector.poll_timeout());
-            self.plan(due.saturating_sub(self.now), host, Input::Timeout);
-            self.hosts[host].leaving = Some(detector);
+
+        let machine = &mut self.hosts[host];
+        if let Some(daemon) = &mut machine.process {
+            daemon.controller.handle(controller::Input::Stop(how), machine.clock.at(self.now));
+            self.close_connections(host);
+            self.follow(host);
         }
     }
 
     /// Removes a dead member at one daemon, as `cluster-host forget` does.
     pub fn forget(&mut self, at: usize, host: usize) {
         let name = self.hosts[host].name.clone();
-        let now = self.hosts[at].clock.at(self.now);
-        let Some(daemon) = &mut self.hosts[at].daemon else { return };
-        daemon.rules.handle_exclusion();
-        daemon.membership.forget(&name, now);
-        if let Some(detector) = &mut daemon.detector {
-            detector.announce_forget(&name);
+        let machine = &mut self.hosts[at];
+        if let Some(daemon) = &mut machine.process {
+            daemon.forget(name, machine.clock.at(self.now));
+            self.follow(at);
         }
-        self.follow(at);
     }
 
     /// Sends one leave message for a daemon.
     pub fn send_leave(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
         let now = machine.clock.at(self.now);
-        let leave = machine.daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut()?.leave_message(now));
+        let leave =
+            machine.process.as_mut().and_then(|daemon| daemon.plugins.gossip.as_mut()?.leave_message(now));
         if let Some(leave) = leave {
             self.transmit(host, leave);
         }
@@ -333,7 +349,7 @@ impl Cluster {
     /// Continues a frozen daemon. It receives the datagrams that the kernel has kept.
     pub fn resume_process(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        let (Some((_, inputs)), Some(daemon)) = (machine.frozen.take(), &mut machine.daemon) else { return };
+        let (Some((_, inputs)), Some(daemon)) = (machine.frozen.take(), &mut machine.process) else { return };
         daemon.rules.handle_resume(machine.clock.at(self.now).instant);
         for input in inputs {
             self.plan(Duration::ZERO, host, input);
@@ -364,7 +380,7 @@ impl Cluster {
             self.disconnect(other, host, CONNECTION_LOSS);
             self.disconnect(host, other, CONNECTION_LOSS);
         }
-        self.follow(host);
+        self.edit(host, |config| config.address = address);
     }
 
     /// Replaces the secrets of a running daemon.
@@ -372,7 +388,9 @@ impl Cluster {
         let secrets = secrets.iter().map(ToString::to_string).collect();
         let protection = Options { secrets, ..self.options.clone() }.protection();
         let now = self.hosts[host].clock.at(self.now);
-        if let Some(gossip) = self.hosts[host].daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut()) {
+        if let Some(gossip) =
+            self.hosts[host].process.as_mut().and_then(|daemon| daemon.plugins.gossip.as_mut())
+        {
             gossip.set_protection(protection, now.instant);
             self.follow(host);
         }
@@ -381,7 +399,7 @@ impl Cluster {
     /// Whether a daemon runs.
     #[must_use]
     pub fn runs(&self, host: usize) -> bool {
-        self.hosts[host].daemon.is_some()
+        self.hosts[host].daemon().is_some()
     }
 
     /// Drops all packets in one direction.
@@ -442,7 +460,8 @@ impl Cluster {
                 self.plan(delay, other, Input::Probe(transport, Datagram { from, content: content.into() }));
             }
             Probe::Connect(_, id) => {
-                let port = if self.runs(other) { PortState::Open } else { PortState::Closed };
+                let is_open = self.hosts[other].process.as_ref().is_some_and(|daemon| daemon.has_port);
+                let port = if is_open { PortState::Open } else { PortState::Closed };
                 self.plan(delay * 2, host, Input::Port(id, port));
             }
         }
@@ -466,7 +485,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self, host: usize, datagram: &Datagram) {
-        if self.hosts[host].daemon.is_some() && self.random.f64() >= self.loss {
+        if self.hosts[host].process.is_some() && self.random.f64() >= self.loss {
             let delay = self.delay();
             self.plan(delay, host, Input::Datagram(datagram.clone()));
         }
@@ -509,7 +528,7 @@ impl Cluster {
             self.handle(planned);
         }
         self.now = end;
-        self.hosts.iter().filter_map(|host| host.daemon.as_ref()).for_each(Daemon::check_events);
+        self.hosts.iter().filter_map(Host::daemon).for_each(Daemon::check_events);
     }
 
     /// Continues until a condition is true. Returns how long that took.
@@ -538,7 +557,7 @@ impl Cluster {
         if machine.start != start {
             return;
         }
-        let Some(daemon) = &mut machine.daemon else { return self.continue_goodbye(host, input) };
+        let Some(daemon) = &mut machine.process else { return };
         if let Some((_, inputs)) = &mut machine.frozen {
             if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(..))
             {
@@ -549,27 +568,27 @@ impl Cluster {
         match input {
             Input::Datagram(datagram) => {
                 machine.received += 1;
-                if let Some(gossip) = &mut daemon.gossip {
+                if let Some(gossip) = &mut daemon.plugins.gossip {
                     gossip.handle_datagram(now, datagram.from, &datagram.content);
                 }
             }
             Input::Probe(transport, datagram) => {
                 machine.received += 1;
-                if let Some(detector) = &mut daemon.detector {
-                    detector.handle_datagram(source(&datagram, transport), &datagram.content, now.instant);
-                }
+                let input = DetectorInput::Datagram(source(&datagram, transport), &datagram.content);
+                daemon.controller.handle(controller::Input::Detector(input), now);
             }
             Input::Port(id, port) => {
-                if let Some(detector) = &mut daemon.detector {
-                    detector.handle_port(id, port, now.instant);
-                }
+                daemon.controller.handle(controller::Input::Detector(DetectorInput::Port(id, port)), now);
             }
             Input::Timeout => {
-                if let Some(detector) = &mut daemon.detector {
-                    detector.handle_timeout(now.instant);
-                }
                 daemon.due.take_if(|due| *due <= true_time);
-                daemon.membership.handle_timeout(now);
+                daemon.controller.handle(controller::Input::Timeout, now);
+            }
+            Input::Drain(is_draining) => {
+                if !daemon.controller.is_stopping() {
+                    machine.application.is_draining = is_draining;
+                    daemon.set_draining(is_draining, now);
+                }
             }
             Input::Connected { operation, other } => {
                 if !daemon.cancelled.remove(&operation) {
@@ -594,36 +613,33 @@ impl Cluster {
 
     /// Does what follows from an input.
     fn follow(&mut self, host: usize) {
-        let (local, access) = (self.local_node(host), self.access(host));
+        let access = self.access(host);
         let machine = &mut self.hosts[host];
-        let Some(daemon) = &mut machine.daemon else { return };
-        let now = machine.clock.at(self.now);
-        daemon.set_local(local, now);
-        while let Some(registry) = &mut daemon.registry
-            && let Some(operation) = registry.poll_operation(now.instant)
-        {
-            self.store.perform(registry, operation, access);
+        let Some(daemon) = &mut machine.process else { return };
+        let is_alone = daemon.connections.is_empty();
+        let is_failing = machine.application.is_failing || (self.options.needs_peers && is_alone);
+
+        let mut has_submitted = false;
+        for work in daemon.follow(!is_failing, &mut self.store, access, machine.clock.at(self.now)) {
+            match work {
+                Work::Multicast(datagram) => self.transmit(host, datagram),
+                Work::Probe(probe) => self.send_probe(host, probe),
+                Work::Poll => self.plan(Duration::ZERO, host, Input::Poll),
+                Work::Submit(id, operation) => {
+                    self.submit(host, id, operation);
+                    has_submitted = true;
+                }
+                Work::Published(events) => self.note(host, events),
+                Work::Exit => self.crash(host),
+            }
         }
-        let probes = daemon.follow_detector(now);
-        let (datagrams, effects, events) = daemon.follow(now);
-        let has_work = !effects.is_empty() || !events.is_empty();
-        for probe in probes {
-            self.send_probe(host, probe);
-        }
-        for datagram in datagrams {
-            self.transmit(host, datagram);
-        }
-        for event in events {
-            self.note(host, event);
-        }
-        for effect in effects {
-            self.connect(host, effect);
-        }
-        if has_work {
+        // A disconnect completes at once.
+        if has_submitted {
             return self.follow(host);
         }
+
         let machine = &mut self.hosts[host];
-        let Some(daemon) = &mut machine.daemon else { return };
+        let Some(daemon) = &mut machine.process else { return };
         let due = daemon.poll_timeout();
         let Some(due) = due.map(|due| machine.clock.true_time(due).max(self.now)) else { return };
         if daemon.due.is_none_or(|planned| due < planned) {
@@ -638,15 +654,20 @@ impl Cluster {
         Access { is_reachable, true_time: self.now, now, random: self.random.f64() }
     }
 
-    fn note(&mut self, host: usize, event: Event) {
-        if let (EventKind::NodeDown | EventKind::NodeLeft, Some(node)) = (event.kind, event.node) {
-            self.losses.push(Loss { at: self.now, host, kind: event.kind, node });
+    fn note(&mut self, host: usize, events: Vec<Event>) {
+        for event in events {
+            // A daemon that leaves marks its own node as down, for its successor.
+            if let (EventKind::NodeDown | EventKind::NodeLeft, Some(node)) = (event.kind, event.node)
+                && self.runs(host)
+            {
+                self.losses.push(Loss { at: self.now, host, kind: event.kind, node });
+            }
         }
     }
 
-    fn connect(&mut self, host: usize, effect: Effect) {
-        match effect {
-            Effect::Connect { operation, node, .. } => {
+    fn submit(&mut self, host: usize, operation: u64, request: Operation) {
+        match request {
+            Operation::Connect(node) => {
                 let addresses: Vec<Ipv4Addr> =
                     node.addresses().filter_map(|address| address.parse().ok()).collect();
                 let other = self.hosts.iter().position(|machine| addresses.contains(&machine.address));
@@ -657,21 +678,16 @@ impl Cluster {
                 let other = other.unwrap_or(host);
                 self.plan(wait, host, Input::Connected { operation, other });
             }
-            Effect::Disconnect { operation, node, .. } => {
+            Operation::Disconnect(node) => {
                 if let Some(other) = self.hosts.iter().position(|machine| machine.name == node) {
                     self.disconnect(other, host, Duration::from_millis(100));
-                    if let Some(daemon) = &mut self.hosts[host].daemon {
+                    if let Some(daemon) = &mut self.hosts[host].process {
                         daemon.connections.remove(&other);
                     }
                 }
-                self.complete(host, operation, Outcome::Done);
+                self.complete(host, operation, OperationOutcome::Done);
             }
-            Effect::Cancel { operation, .. } => {
-                if let Some(daemon) = &mut self.hosts[host].daemon {
-                    daemon.cancelled.insert(operation);
-                }
-            }
-            Effect::List { .. } => panic!("the connector does not list its connections"),
+            other => panic!("the connector has not offered {other:?}"),
         }
     }
 
@@ -680,40 +696,35 @@ impl Cluster {
         host != other && self.runs(other) && !is_blocked
     }
 
-    fn handle_connected(&mut self, host: usize, operation: OperationId, other: usize) {
+    fn handle_connected(&mut self, host: usize, operation: u64, other: usize) {
         if !self.is_reachable(host, other) {
-            return self.complete(host, operation, Outcome::Failed("unreachable".into()));
+            return self.complete(host, operation, OperationOutcome::Unreachable("unreachable".into()));
         }
-        if let Some(daemon) = &mut self.hosts[host].daemon {
+        if let Some(daemon) = &mut self.hosts[host].process {
             daemon.connections.insert(other);
         }
-        self.complete(host, operation, Outcome::Done);
-        if self.hosts[other].daemon.as_mut().is_some_and(|daemon| daemon.connections.insert(host)) {
+        self.complete(host, operation, OperationOutcome::Done);
+        if self.hosts[other].process.as_mut().is_some_and(|daemon| daemon.connections.insert(host)) {
             self.plan(Duration::ZERO, other, Input::ConnectionChanged { other: host });
         }
     }
 
-    fn complete(&mut self, host: usize, operation: OperationId, outcome: Outcome) {
-        let machine = &mut self.hosts[host];
-        let now = machine.clock.at(self.now);
-        if let Some(daemon) = &mut machine.daemon {
-            daemon.handle_connector(ConnectorInput::Completed { operation, outcome }, now);
+    fn complete(&mut self, host: usize, operation: u64, outcome: OperationOutcome) {
+        if let Some(daemon) = &mut self.hosts[host].process {
+            daemon.complete(operation, outcome);
         }
     }
 
     fn report_connection(&mut self, host: usize, other: usize, is_connected: bool) {
         let node = self.hosts[other].name.clone();
-        let machine = &mut self.hosts[host];
-        let now = machine.clock.at(self.now);
-        let state = if is_connected { Ok(()) } else { Err("the connection ended".into()) };
-        if let Some(daemon) = &mut machine.daemon {
-            daemon.handle_connection(node, state, now);
+        if let Some(daemon) = &mut self.hosts[host].process {
+            daemon.report_connection(node, is_connected);
         }
     }
 
     /// Ends the connection of a host to another one, which the host notices later.
     fn disconnect(&mut self, host: usize, other: usize, within: Duration) {
-        let connections = self.hosts[host].daemon.as_mut().map(|daemon| &mut daemon.connections);
+        let connections = self.hosts[host].process.as_mut().map(|daemon| &mut daemon.connections);
         if connections.is_some_and(|connections| connections.remove(&other)) {
             let wait = within.mul_f64(self.random.f64());
             self.plan(wait, host, Input::ConnectionChanged { other });
@@ -726,8 +737,8 @@ impl Cluster {
     /// If the daemon does not run.
     #[must_use]
     pub fn members(&self, host: usize) -> Snapshot {
-        match &self.hosts[host].daemon {
-            Some(daemon) => daemon.membership.snapshot(),
+        match self.hosts[host].daemon() {
+            Some(daemon) => daemon.state.members.clone(),
             None => panic!("the daemon of host {host} does not run"),
         }
     }
@@ -745,7 +756,7 @@ impl Cluster {
     }
 
     fn detector(&self, host: usize) -> Option<&Detector> {
-        self.hosts[host].daemon.as_ref()?.detector.as_ref()?.detector()
+        self.hosts[host].daemon()?.controller.protocol()?.detector()
     }
 
     /// Lists the members that have left, although a running daemon knows of their goodbye.

@@ -1,50 +1,98 @@
-//! A running daemon: its strategies and its failure detector report to the membership.
+//! A running daemon: the engine's controller, with the simulation as its driver and its plugins.
 
 use std::{
     collections::BTreeSet,
-    iter,
     net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Wake,
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    Backoff, Event, EventKind, Health, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
-    TopologyName, View,
-    membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, SeedEvent,
-        TopologySpec,
+    Event, EventKind, Health, Node, NodeName, NodeUpdate, Now, Reason, Report, Snapshot, View,
+    membership::SeedEvent,
+};
+use cluster_detector::{Endpoint, Finding, NodeId};
+use cluster_sdk::{
+    LocalNode, Operation, RegistryProtocol, StopReason,
+    host::{ConnectionChange, InstanceStatus, OperationOutcome},
+};
+use libcluster_engine::{
+    CheckEvent, CheckFailure, Draining, Sources,
+    controller::{
+        Command, Controller, DetectorInput, DetectorOutput, Earlier, Input, NodeStart, OpenPort, Output,
+        Peers, Start,
     },
+    net::Interfaces,
 };
-use cluster_detector::{
-    Action, Description, DiscoveryOptions, Endpoint, Finding, NodeId, Protocol, Seed, Sessions,
-};
-use cluster_sdk::{LocalNode, RegistryProtocol};
 use strategy_gossip::protocol::Protocol as GossipProtocol;
+use tokio::sync::oneshot;
 
 use crate::{
-    options::Options,
+    config::{Config, DETECTOR_PORT, DETECTOR_SECRET},
+    plugins::{Call, Plugins, SEEDS, TCP},
     rules::{GOSSIP, LIST, REGISTRY, Rules},
+    store::{Access, Store},
 };
 
-const TCP: ConnectorId = ConnectorId(1);
-pub(crate) const DETECTOR_PORT: u16 = 7950;
 const REGISTRY_INTERVAL: Duration = Duration::from_secs(3);
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A daemon from its start to its end.
+/// A daemon from its start to its exit.
 #[derive(Debug)]
 pub(crate) struct Daemon {
-    pub(crate) gossip: Option<GossipProtocol>,
-    pub(crate) registry: Option<RegistryProtocol>,
-    pub(crate) membership: Membership,
-    pub(crate) detector: Option<Protocol>,
-    local: LocalNode,
+    pub(crate) controller: Controller,
+    pub(crate) config: Config,
+    pub(crate) plugins: Plugins,
+    mail: Arc<Mail>,
+    random: fastrand::Rng,
+    /// What the daemon has published, which is also what it has saved.
+    pub(crate) state: SavedState,
     pub(crate) rules: Rules,
+    /// `None` while no health check runs.
+    check: Option<RunningCheck>,
+    /// Whether the failure detector's port is open.
+    pub(crate) has_port: bool,
     /// Hosts with a connection.
     pub(crate) connections: BTreeSet<usize>,
-    pub(crate) cancelled: BTreeSet<OperationId>,
-    /// True time of the next planned call of [`Membership::handle_timeout`].
+    pub(crate) cancelled: BTreeSet<u64>,
+    /// True time of the next planned timeout.
     pub(crate) due: Option<Duration>,
+}
+
+/// The content of a state directory.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SavedState {
+    pub(crate) members: Snapshot,
+    sources: Sources,
+    peers: Peers,
+}
+
+/// The circumstances of a daemon's start.
+#[derive(Debug)]
+pub(crate) struct Launch {
+    pub(crate) config: Config,
+    pub(crate) state: SavedState,
+    pub(crate) is_same_boot: bool,
+    /// The node's incarnation, unless the controller chooses it.
+    pub(crate) incarnation: Option<u64>,
+    pub(crate) seed: u64,
+}
+
+/// What a daemon needs from the rest of the simulation.
+#[derive(Debug)]
+pub(crate) enum Work {
+    Multicast(Vec<u8>),
+    Probe(Probe),
+    /// The list's strategy has started, and asks its source.
+    Poll,
+    /// An operation for the connector.
+    Submit(u64, Operation),
+    Published(Vec<Event>),
+    Exit,
 }
 
 /// Packet of the failure detector.
@@ -67,283 +115,376 @@ pub struct Loss {
     pub node: NodeName,
 }
 
-fn topology(name: &str) -> TopologyName {
-    // The name is valid.
-    TopologyName::try_new(name).unwrap_or_else(|err| unreachable!("{err}"))
+#[derive(Debug)]
+struct RunningCheck {
+    /// Whether the application passed last time.
+    passed: Option<bool>,
+    /// Whether it has passed since it last started.
+    has_seen_start: bool,
+    draining: Draining,
+}
+
+/// Whether plugins have sent something that the controller has yet to handle.
+#[derive(Debug, Default)]
+struct Mail(AtomicBool);
+
+impl Wake for Mail {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 impl Daemon {
-    /// Starts the daemon of a node. `saved` is empty if the daemon has no saved state.
-    pub(crate) fn new(options: &Options, local: LocalNode, saved: Snapshot, seed: u64, now: Now) -> Self {
-        let membership = MembershipOptions {
-            local: node(&local),
+    /// Starts a sidecar with a state directory.
+    pub(crate) fn new(launch: Launch, now: Now) -> Self {
+        let Launch { config, state, is_same_boot, incarnation, seed } = launch;
+        let plugins = Plugins::default();
+        let mail = Arc::<Mail>::default();
+        let address = ([0, 0, 0, 0], DETECTOR_PORT).into();
+
+        let start = Start {
+            desired: config.desired(&plugins.queue),
+            saved: state.members.clone(),
+            earlier: Some(Earlier {
+                sources: state.sources.clone(),
+                is_same_boot,
+                peers: Some(state.peers.clone()),
+            }),
+            node: NodeStart { incarnation, is_sidecar: true, ..NodeStart::default() },
+            port: Some(OpenPort { address, secrets: vec![DETECTOR_SECRET.to_owned()] }),
+            interfaces: interfaces(&config),
             seed,
-            revision: saved.revision,
-            members: saved.members.clone(),
-            is_isolated: saved.is_isolated,
+            waker: Arc::clone(&mail).into(),
         };
-        let mut daemon = Self {
-            gossip: (!options.omits_gossip && !options.has_seeds())
-                .then(|| GossipProtocol::new(GOSSIP, &options.config, seed, now)),
-            registry: options
-                .registers
-                .then(|| RegistryProtocol::new(REGISTRY_INTERVAL, REGISTRY_TIMEOUT, now.instant)),
-            membership: Membership::new(membership, now),
-            detector: options.detects.then(|| detector(seed, now.instant)),
-            local,
-            rules: Rules::new(saved, now.instant),
+        Self {
+            controller: Controller::new(start, now),
+            rules: Rules::new(state.members.clone(), now.instant),
+            has_port: true,
+            config,
+            plugins,
+            mail,
+            random: fastrand::Rng::with_seed(!seed),
+            state,
+            check: None,
             connections: BTreeSet::new(),
             cancelled: BTreeSet::new(),
             due: None,
-        };
-        daemon.configure_discovery(options, now.instant);
-        if options.connects {
-            daemon.membership.add_connector(ConnectorSpec {
-                id: TCP,
-                name: "tcp".into(),
-                uses_addresses: true,
-                disconnects_dead_nodes: false,
-                keeps_unreachable: false,
-                ends_with_node: false,
-                is_erlang: false,
-                uses_attributes: Vec::new(),
-                connections_persist: false,
-                dials_max: 3,
-                deadline: Duration::from_secs(2),
-                retry: Backoff { first: Duration::from_millis(500), cap: Duration::from_secs(5) },
-                list_interval: None,
-            });
-        }
-        let connector = options.connects.then_some(TCP);
-        let topologies =
-            [(GOSSIP, !options.omits_gossip), (LIST, options.polls), (REGISTRY, options.registers)];
-        for (name, _) in topologies.into_iter().filter(|(_, is_used)| *is_used) {
-            let spec = TopologySpec {
-                connector,
-                has_heartbeats: name != LIST,
-                has_seeds: name == GOSSIP && options.has_seeds(),
-                uses_failure_detector: !options.only_answers && options.detects,
-                ..TopologySpec::new(topology(name))
-            };
-            daemon.membership.add_topology(spec, now);
-        }
-        daemon.membership.set_missing_is_leaving(&topology(LIST), options.missing_is_leaving, now);
-        daemon.membership.restore([], false, now);
-        if let Some(detector) = &mut daemon.detector {
-            detector.follow_all(&daemon.membership, now.instant);
-        }
-        daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
-        for name in [LIST, REGISTRY] {
-            daemon.membership.strategy_started(&topology(name), now);
-        }
-        daemon.start_gossip(options, now);
-        daemon.publish_local(now);
-        daemon
-    }
-
-    /// Replaces the strategies that announce the node, as a change of their options does.
-    pub(crate) fn reload(&mut self, options: &Options, seed: u64, now: Now) {
-        for name in [GOSSIP, REGISTRY].map(topology) {
-            self.membership.replace_source(&name, now);
-            self.membership.strategy_stopped(&name, now);
-        }
-        self.gossip = self.gossip.take().map(|_| GossipProtocol::new(GOSSIP, &options.config, seed, now));
-        self.registry = self
-            .registry
-            .take()
-            .map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, REGISTRY_TIMEOUT, now.instant));
-        self.membership.strategy_started(&topology(REGISTRY), now);
-        self.configure_discovery(options, now.instant);
-        self.start_gossip(options, now);
-        self.publish_local(now);
-        if let Some(detector) = &mut self.detector {
-            detector.follow_all(&self.membership, now.instant);
         }
     }
 
-    /// Applies the seeds and `allow`.
-    pub(crate) fn configure_discovery(&mut self, options: &Options, now: Instant) {
-        let Some(detector) = &mut self.detector else { return };
-        if options.omits_gossip {
-            return;
-        }
-
-        let gossip = DiscoveryOptions {
-            has_seeds: options.has_seeds(),
-            learns: !options.only_answers,
-            allow: cluster_core::Allow::try_new(options.allow.as_deref()).unwrap_or_default(),
-            ..DiscoveryOptions::default()
-        };
-        detector.configure([(topology(GOSSIP), gossip)].into(), now);
-        let is_ready = |seed| options.unready_seeds.iter().flatten().all(|unready| unready != seed);
-        let seed =
-            |text| Seed { ip: String::as_str(text).parse().ok(), port: None, is_ready: is_ready(text) };
-        let seeds = options.seeds.iter().map(seed).collect();
-        detector.set_seeds(&topology(GOSSIP), seeds, options.unready_seeds.is_some(), now);
+    /// Applies [`Self::config`] after an edit.
+    pub(crate) fn reload(&mut self, now: Now) {
+        self.controller.handle(Input::Interfaces(interfaces(&self.config)), now);
+        let desired = self.config.desired(&self.plugins.queue);
+        let applied = self.ask(|answer| Command::Apply(Box::new(desired), answer), now);
+        assert!(matches!(applied, Some(Ok(()))), "the reload is refused: {applied:?}");
     }
 
-    fn start_gossip(&mut self, options: &Options, now: Now) {
-        if options.omits_gossip {
-            return;
+    pub(crate) fn set_draining(&mut self, is_draining: bool, now: Now) {
+        let mut update = NodeUpdate::default();
+        update.draining = Some(is_draining);
+        let updated = self.ask(|answer| Command::UpdateNode { update, sockets: None, answer }, now);
+        assert!(matches!(updated, Some(Ok(_))), "the drain is refused: {updated:?}");
+    }
+
+    pub(crate) fn forget(&mut self, name: NodeName, now: Now) {
+        self.rules.handle_exclusion();
+        self.ask(|answer| Command::Forget(name, answer), now);
+    }
+
+    fn ask<T>(&mut self, command: impl FnOnce(oneshot::Sender<T>) -> Command, now: Now) -> Option<T> {
+        let (answer, mut response) = oneshot::channel();
+        self.controller.handle(Input::Command(command(answer)), now);
+        response.try_recv().ok()
+    }
+
+    /// Lets the health check notice that the application has exited. Its next pass is a new start.
+    pub(crate) fn handle_application_exit(&mut self, now: Now) {
+        if let Some(check) = &mut self.check {
+            check.has_seen_start = false;
+            self.controller.handle(Input::Check(CheckEvent::Ended), now);
         }
-        if let Some(gossip) = &mut self.gossip {
-            gossip.set_protection(options.protection(), now.instant);
-        }
-        self.membership.strategy_started(&topology(GOSSIP), now);
-        let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
-        self.report(GOSSIP, Report::Reset(first), now);
     }
 
     /// Handles an answer of the source, or a failed request.
     pub(crate) fn handle_answer(&mut self, answer: Option<Vec<Node>>, now: Now) {
+        if self.plugins.host(LIST).is_none() {
+            return;
+        }
+
         let health = if answer.is_some() { Health::Running } else { Health::Degraded };
         if let Some(nodes) = answer {
             self.rules.handle_answer(&nodes, now.instant);
             self.report(LIST, Report::Reset(View::complete(nodes)), now);
         }
-        self.membership.set_health(&topology(LIST), health, None, now);
+        self.set_health(LIST, health);
     }
 
-    /// Sets the local node, if it has changed.
-    pub(crate) fn set_local(&mut self, local: LocalNode, now: Now) {
-        let local = local.with_monitored(self.membership.is_monitored());
-        if self.local != local {
-            self.local = local;
-            self.publish_local(now);
+    /// Has the strategy that lists seeds report those in the options, if it runs.
+    pub(crate) fn report_seeds(&mut self, now: Now) {
+        let options = &self.config.options;
+        let mut nodes = Vec::new();
+        for seed in &options.seeds {
+            let node = Node::try_new(&format!("seed@{seed}")).unwrap_or_else(|error| panic!("{error}"));
+            let is_ready = options.unready_seeds.iter().flatten().all(|unready| unready != seed);
+            nodes.push(if is_ready { node } else { node.with_not_ready() });
+        }
+        self.report(SEEDS, Report::Reset(View::complete(nodes)), now);
+    }
+
+    pub(crate) fn complete(&mut self, operation: u64, outcome: OperationOutcome) {
+        if let Some(host) = self.plugins.host(TCP) {
+            self.rules.handle_connector();
+            host.completed(operation, outcome);
         }
     }
 
-    fn publish_local(&mut self, now: Now) {
-        let Some(node) = node(&self.local) else { return };
-        if let Some(gossip) = &mut self.gossip {
-            let mut local = self.local.clone();
-            local.detector_port = self.detector.is_some().then_some(DETECTOR_PORT);
-            if is_watcher(&node) {
-                local.name = None;
+    pub(crate) fn report_connection(&mut self, node: NodeName, is_up: bool) {
+        if let Some(host) = self.plugins.host(TCP) {
+            self.rules.handle_connector();
+            host.connection(ConnectionChange::new(1, node, is_up, None));
+        }
+    }
+
+    /// Lets the controller, the plugins and the check react to each other until they rest.
+    pub(crate) fn follow(
+        &mut self,
+        is_healthy: bool,
+        store: &mut Store,
+        access: Access,
+        now: Now,
+    ) -> Vec<Work> {
+        let mut work = Vec::new();
+        loop {
+            if self.mail.0.swap(false, Ordering::Relaxed) {
+                self.controller.handle(Input::Plugins, now);
             }
-            gossip.set_local(local, now.instant);
-        }
-        if let Some(registry) = &mut self.registry {
-            registry.handle_local(Some(node.clone()), now.instant);
-        }
-        match node.failure() {
-            Some(failure) => self.membership.set_absent(failure.into(), Some(failure), now),
-            None => self.membership.set_present(now),
-        }
-        self.membership.set_local(node.clone(), now);
-        if let Some(detector) = &mut self.detector {
-            let local =
-                if is_watcher(&node) { Description::of_watcher() } else { Description::new(node, true) };
-            detector.set_local(local, now.instant);
-        }
-    }
+            while let Some(output) =
+                self.controller.poll_observed(now, |it| observe(&mut self.rules, it, now))
+            {
+                self.execute(output, is_healthy, &mut work, now);
+            }
+            while let Some((name, call)) = self.plugins.poll_call() {
+                self.handle_call(name, call, (store, access), &mut work, now);
+            }
+            self.run_strategies(store, access, &mut work, now);
 
-    fn report(&mut self, name: &'static str, report: Report, now: Now) {
-        if let Report::Apply(changes) = &report {
-            self.rules.handle_heartbeats(name, changes, now.instant);
-        }
-        if let Some(detector) = &mut self.detector {
-            detector.handle_report(&topology(name), &report, now.instant);
-        }
-        let refused = self.membership.handle_report(&topology(name), report, now);
-        assert_eq!(refused, Ok(0), "the membership accepts every report");
-    }
-
-    pub(crate) fn handle_connector(&mut self, input: ConnectorInput, now: Now) {
-        self.rules.handle_connector();
-        self.membership.handle_connector(TCP, input, now);
-    }
-
-    pub(crate) fn handle_connection(&mut self, node: NodeName, state: Result<(), Reason>, now: Now) {
-        self.handle_connector(ConnectorInput::Changed { generation: 1, node, state }, now);
-    }
-
-    /// Does what is due. Returns the datagrams to send, the work for the connector, and the events.
-    pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
-        if let Some(changes) = self.gossip.as_mut().and_then(|gossip| gossip.poll_changes(now.instant)) {
-            self.report(GOSSIP, Report::Apply(changes), now);
-        }
-        while let Some(report) = self.registry.as_mut().and_then(|registry| registry.poll_report(now.instant))
-        {
-            self.report(REGISTRY, report, now);
-        }
-        let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
-        let events = self.membership.take_events();
-        self.rules.check(&events, now.instant);
-        if let Some(detector) = &mut self.detector {
-            detector.follow(&events, &self.membership.snapshot(), &self.membership, now.instant);
-            for name in self.membership.take_confirmations() {
-                detector.confirm(&name, now.instant);
+            let has_news = self.run_check(is_healthy, now);
+            if !has_news && !self.mail.0.load(Ordering::Relaxed) {
+                break;
             }
         }
-        (datagrams, self.membership.take_effects(), events)
-    }
 
-    /// Passes the findings of the failure detector to the membership. Returns its packets.
-    pub(crate) fn follow_detector(&mut self, now: Now) -> Vec<Probe> {
-        let Some(detector) = &mut self.detector else { return Vec::new() };
-        detector.advance(now.instant);
-
-        while let Some(finding) = detector.poll_finding() {
-            match &finding {
-                Finding::Observed(name, observation, _) => {
-                    self.rules.handle_observation(name, observation, now.instant);
-                }
-                Finding::Seeds(_, SeedEvent::Excluded(..)) | Finding::Forgotten(_) => {
-                    self.rules.handle_exclusion();
-                }
-                Finding::Seeds(..) | Finding::Heard(..) | Finding::Misnamed(..) => {}
-            }
-            detector.apply(finding, &mut self.membership, now);
-        }
-        take_probes(detector, now.instant)
+        // Some rules are about what should have happened by now.
+        self.check_rules(&[], now);
+        work
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let detector = self.detector.as_ref().map(Protocol::poll_timeout);
-        let gossip = self.gossip.as_ref().map(GossipProtocol::poll_timeout);
-        let registry = self.registry.as_ref().map(RegistryProtocol::poll_timeout);
-        [gossip, registry, self.membership.poll_timeout(), detector].into_iter().flatten().min()
+        let gossip = self.plugins.gossip.as_ref().map(GossipProtocol::poll_timeout);
+        let registry = self.plugins.registry.as_ref().map(RegistryProtocol::poll_timeout);
+        [gossip, registry, self.controller.poll_timeout()].into_iter().flatten().min()
     }
 
     /// Checks that the events lead to the members.
     pub(crate) fn check_events(&self) {
-        self.rules.check_members(&self.membership.snapshot());
-    }
-}
-
-fn detector(seed: u64, now: Instant) -> Protocol {
-    let options =
-        cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = Protocol::new(options, Sessions::new("shop", DETECTOR_PORT, seed), None, now);
-    detector.set_secrets(&["secret"]);
-    detector
-}
-
-/// Returns the packets that a failure detector has to send.
-pub(crate) fn take_probes(detector: &mut Protocol, now: Instant) -> Vec<Probe> {
-    // There is no name server, so only IP addresses resolve.
-    while let Some(lookup) = detector.poll_lookup() {
-        let addresses = lookup.hosts.iter().filter_map(|host| host.parse().ok()).collect();
-        detector.handle_lookup(&lookup, addresses, now);
+        self.rules.check_members(&self.state.members);
     }
 
-    let mut probes = Vec::new();
-    while let Some(action) = detector.poll_action() {
-        if let Action::TestPort(id, to) = action {
-            probes.push(Probe::Connect(to, id));
+    fn check_rules(&mut self, events: &[Event], now: Now) {
+        // A daemon that is stopping no longer follows the members.
+        if !self.controller.is_stopping() {
+            self.rules.check(events, now.instant);
         }
     }
-    let transmits = iter::from_fn(|| detector.poll_transmit(now));
-    probes.extend(transmits.map(|transmit| Probe::Datagram(transmit.to, transmit.datagram)));
-    probes
+
+    fn execute(&mut self, output: Output, is_healthy: bool, work: &mut Vec<Work>, now: Now) {
+        match output {
+            Output::Publish(events, snapshot) => {
+                self.check_rules(&events, now);
+                self.state.members = snapshot;
+                work.push(Work::Published(events));
+            }
+            Output::SaveSources(sources) => self.state.sources = sources,
+            Output::SaveLastPeers(peers) | Output::Detector(DetectorOutput::SavePeers(peers)) => {
+                self.state.peers = peers;
+            }
+            Output::RunCheck(_, application) => {
+                self.check = Some(RunningCheck {
+                    passed: None,
+                    has_seen_start: false,
+                    draining: application.draining,
+                });
+            }
+            Output::UpdateCheck(application) => {
+                if let Some(check) = &mut self.check {
+                    check.draining = application.draining;
+                }
+            }
+            Output::StopCheck => self.check = None,
+            Output::RunLastCheck(_) => self.controller.handle(Input::LastCheck(is_healthy), now),
+            Output::Detector(DetectorOutput::Transmit(transmit)) => {
+                work.push(Work::Probe(Probe::Datagram(transmit.to, transmit.datagram)));
+            }
+            Output::Detector(DetectorOutput::TestPort(id, to, _)) => {
+                work.push(Work::Probe(Probe::Connect(to, id)))
+            }
+            // There is no name server, so only IP addresses resolve.
+            Output::Detector(DetectorOutput::LookUp(lookup)) => {
+                let addresses = lookup.hosts().iter().filter_map(|host| host.parse().ok()).collect();
+                self.controller.handle(Input::Detector(DetectorInput::Lookup(lookup, addresses)), now);
+            }
+            Output::ClosePort => self.has_port = false,
+            Output::Stopped => work.push(Work::Exit),
+            // Only a real machine needs these.
+            Output::PublishRestored(_)
+            | Output::Detector(DetectorOutput::ReadSecrets(_) | DetectorOutput::Refresh(_)) => {}
+            Output::RunRoleChecks(..) | Output::Detector(_) => {
+                panic!("no simulated daemon asks for {output:?}")
+            }
+        }
+    }
+
+    /// Reports a change in the application's health. Returns whether there was one.
+    fn run_check(&mut self, is_healthy: bool, now: Now) -> bool {
+        let Some(check) = &mut self.check else { return false };
+        let is_start = is_healthy && !check.has_seen_start;
+        if check.passed == Some(is_healthy) && !is_start || self.controller.is_stopping() {
+            return false;
+        }
+
+        check.passed = Some(is_healthy);
+        if is_start {
+            check.has_seen_start = true;
+            self.controller.handle(Input::Check(CheckEvent::Started { ends: check.draining }), now);
+        }
+        let failure =
+            CheckFailure { reason: Reason::new("its check fails"), announced: "its check fails".to_owned() };
+        let result = if is_healthy { Ok(()) } else { Err(failure) };
+        self.controller.handle(Input::Check(CheckEvent::Result(result)), now);
+        true
+    }
+
+    fn handle_call(
+        &mut self,
+        name: String,
+        call: Call,
+        store: (&mut Store, Access),
+        work: &mut Vec<Work>,
+        now: Now,
+    ) {
+        match call {
+            Call::Start(local, host) => {
+                self.plugins.add(name.clone(), host);
+                self.start_instance(&name, work, now);
+                self.update_instance(&name, local, now);
+            }
+            Call::Update(local) => self.update_instance(&name, local, now),
+            Call::Stop(reason) => {
+                if reason == StopReason::Leave {
+                    self.announce_leave(&name, store, work, now);
+                }
+                self.plugins.exit(&name);
+            }
+            Call::Submit(op, operation) => work.push(Work::Submit(op, operation)),
+            Call::Cancel(op) => {
+                self.cancelled.insert(op);
+            }
+        }
+    }
+
+    fn start_instance(&mut self, name: &str, work: &mut Vec<Work>, now: Now) {
+        let options = &self.config.options;
+        match name {
+            GOSSIP => {
+                let mut gossip = GossipProtocol::new(GOSSIP, &options.config, self.random.u64(..), now);
+                gossip.set_protection(options.protection(), now.instant);
+                self.plugins.gossip = Some(gossip);
+
+                let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
+                self.report(GOSSIP, Report::Reset(first), now);
+            }
+            REGISTRY => {
+                self.plugins.registry =
+                    Some(RegistryProtocol::new(REGISTRY_INTERVAL, REGISTRY_TIMEOUT, now.instant));
+            }
+            SEEDS => self.report_seeds(now),
+            LIST => return work.push(Work::Poll),
+            _ => {}
+        }
+        self.set_health(name, Health::Running);
+    }
+
+    fn update_instance(&mut self, name: &str, local: LocalNode, now: Now) {
+        match (name, &mut self.plugins.gossip, &mut self.plugins.registry) {
+            (GOSSIP, Some(gossip), _) => gossip.set_local(local, now.instant),
+            (REGISTRY, _, Some(registry)) => registry.handle_local(local.announcement(), now.instant),
+            _ => {}
+        }
+    }
+
+    fn announce_leave(
+        &mut self,
+        name: &str,
+        (store, access): (&mut Store, Access),
+        work: &mut Vec<Work>,
+        now: Now,
+    ) {
+        match (name, &mut self.plugins.gossip, &mut self.plugins.registry) {
+            (GOSSIP, Some(gossip), _) => {
+                work.extend((0..3).filter_map(|_copy| gossip.leave_message(now)).map(Work::Multicast));
+            }
+            (REGISTRY, _, Some(registry)) => {
+                if let Some(withdrawal) = registry.leave() {
+                    store.perform(registry, withdrawal, access);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn run_strategies(&mut self, store: &mut Store, access: Access, work: &mut Vec<Work>, now: Now) {
+        while let Some(registry) = &mut self.plugins.registry
+            && let Some(operation) = registry.poll_operation(now.instant)
+        {
+            store.perform(registry, operation, access);
+        }
+        while let Some(report) = self.plugins.registry.as_mut().and_then(|it| it.poll_report(now.instant)) {
+            self.report(REGISTRY, report, now);
+        }
+
+        let Some(gossip) = &mut self.plugins.gossip else { return };
+        let changes = gossip.poll_changes(now.instant);
+        work.extend(gossip.poll_transmit(now).into_iter().map(Work::Multicast));
+        if let Some(changes) = changes {
+            self.report(GOSSIP, Report::Apply(changes), now);
+        }
+    }
+
+    fn report(&mut self, name: &'static str, report: Report, now: Now) {
+        let Some(host) = self.plugins.host(name) else { return };
+        if let Report::Apply(changes) = &report {
+            self.rules.handle_heartbeats(name, changes, now.instant);
+        }
+        assert_eq!(host.report(report), Ok(()), "the controller takes every report");
+    }
+
+    fn set_health(&self, name: &str, health: Health) {
+        if let Some(host) = self.plugins.host(name) {
+            host.status(InstanceStatus::new(health, None));
+        }
+    }
 }
 
-/// Whether a host stands for a daemon without a node. Only the simulation knows its name.
-fn is_watcher(node: &Node) -> bool {
-    node.name().host() == "nohost"
+fn interfaces(config: &Config) -> Interfaces {
+    Interfaces { hosts: [config.address.to_string()].into(), addresses: Vec::new() }
 }
 
-fn node(local: &LocalNode) -> Option<Node> {
-    Some(local.description()?.with_incarnation(local.incarnation))
+/// Shows the rules what the failure detector has found.
+fn observe(rules: &mut Rules, finding: &Finding, now: Now) {
+    match finding {
+        Finding::Observed(name, observation, _) => rules.handle_observation(name, observation, now.instant),
+        Finding::Seeds(_, SeedEvent::Excluded(..)) | Finding::Forgotten(_) => rules.handle_exclusion(),
+        Finding::Seeds(..) | Finding::Heard(..) | Finding::Misnamed(..) => {}
+    }
 }

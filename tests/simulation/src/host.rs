@@ -1,11 +1,14 @@
 //! A machine with its application, and the daemon next to it. This is the truth of the simulation.
 
-use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
+use std::{net::Ipv4Addr, time::Duration};
 
-use cluster_core::{Node, NodeName, PortState, Snapshot, TopologyName, membership::OperationId};
-use cluster_detector::{NodeId, Protocol, SavedPeers, Transport};
+use cluster_core::{Node, NodeName, PortState};
+use cluster_detector::{NodeId, Transport};
 
-use crate::{clock::Clock, daemon::Daemon};
+use crate::{
+    clock::Clock,
+    daemon::{Daemon, SavedState},
+};
 
 #[derive(Debug)]
 pub(crate) struct Host {
@@ -13,13 +16,10 @@ pub(crate) struct Host {
     pub(crate) address: Ipv4Addr,
     pub(crate) clock: Clock,
     pub(crate) has_power: bool,
-    pub(crate) daemon: Option<Daemon>,
-    /// The failure detector of a daemon that has stopped, while it is still saying goodbye.
-    pub(crate) leaving: Option<Protocol>,
-    /// Members in the state directory when the last daemon ended.
-    pub(crate) saved: Snapshot,
-    /// Recent peers in the state directory.
-    pub(crate) saved_peers: BTreeMap<TopologyName, SavedPeers>,
+    /// The daemon's process, until it has exited.
+    pub(crate) process: Option<Daemon>,
+    /// The state directory, as the last daemon has left it.
+    pub(crate) saved: SavedState,
     /// Whether another start has taken over the name. Sources then do not list this machine.
     pub(crate) is_replaced: bool,
     pub(crate) application: Application,
@@ -53,8 +53,10 @@ pub(crate) enum Input {
     Probe(Transport, Datagram),
     Port(NodeId, PortState),
     Timeout,
+    /// An operator begins or cancels a drain.
+    Drain(bool),
     Connected {
-        operation: OperationId,
+        operation: u64,
         other: usize,
     },
     ConnectionChanged {
@@ -71,10 +73,8 @@ impl Host {
             address,
             clock,
             has_power: true,
-            daemon: None,
-            leaving: None,
-            saved: Snapshot::default(),
-            saved_peers: BTreeMap::new(),
+            process: None,
+            saved: SavedState::default(),
             is_replaced: false,
             application: Application::default(),
             start: 0,
@@ -82,6 +82,11 @@ impl Host {
             sent: 0,
             received: 0,
         }
+    }
+
+    /// Returns the daemon, unless it has begun to stop.
+    pub(crate) fn daemon(&self) -> Option<&Daemon> {
+        self.process.as_ref().filter(|daemon| !daemon.controller.is_stopping())
     }
 
     /// Returns the node as a source lists it.

@@ -1,9 +1,9 @@
-//! A cluster in one process: many daemons with the real membership, gossip protocol, registry protocol and
-//! failure detector.
+//! A cluster in one process: many daemons with the engine's real controller, and with the real protocols of gossip and
+//! of registries.
 //!
 //! Time is virtual, and everything random follows from one seed. The network loses, delays and reorders
 //! datagrams. Clocks are wrong, and machines crash, stop, sleep and move. Applications fail their checks, and
-//! drain. Only sockets, processes, the store and the connector are replaced.
+//! drain. Only sockets, processes, checks, the store and the connector are replaced.
 
 #![expect(
     clippy::indexing_slicing,
@@ -14,6 +14,7 @@
 
 mod clock;
 mod cluster;
+mod config;
 mod cpu;
 mod daemon;
 mod detectors;
@@ -22,6 +23,7 @@ mod host;
 mod later_version;
 mod options;
 mod oracle;
+mod plugins;
 mod rules;
 mod source;
 mod store;

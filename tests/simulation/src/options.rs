@@ -37,10 +37,6 @@ pub struct Options {
 }
 
 impl Options {
-    pub(crate) fn has_seeds(&self) -> bool {
-        !self.seeds.is_empty()
-    }
-
     /// Returns the protection of the datagrams.
     pub(crate) fn protection(&self) -> Protection {
         if self.is_authenticated {

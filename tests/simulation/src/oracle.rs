@@ -13,11 +13,11 @@ use crate::{
 /// current incarnations and addresses, each living node is a member, and its own daemon agrees with
 /// the others about it.
 pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = String> {
-    let living = || hosts.iter().filter(|host| host.daemon.is_some() && !host.is_replaced);
+    let living = || hosts.iter().filter(|host| host.daemon().is_some() && !host.is_replaced);
     // A draining node makes no connections, so its daemon cannot know which nodes are up.
     let observers = living().filter(move |host| !(connects && host.application.is_draining));
-    observers.filter_map(|host| Some((host, host.daemon.as_ref()?))).flat_map(move |(observer, daemon)| {
-        let snapshot = daemon.membership.snapshot();
+    observers.filter_map(|host| Some((host, host.daemon()?))).flat_map(move |(observer, daemon)| {
+        let snapshot = &daemon.state.members;
         let is_dead = |member: &Member| !living().any(|host| host.name == member.name);
         let dead_but_up = snapshot.up().filter(|member| is_dead(member));
         let dead_but_up = dead_but_up.map(|member| format!("{} is dead, but up", member.name));
@@ -35,7 +35,7 @@ pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = Str
 /// Returns the *ghosts*: members that a daemon still has by gossip or seeds, although another one remembers their
 /// goodbye. Lists and registries keep their own rules.
 pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
-    let running = || hosts.iter().filter_map(|host| Some((host, host.daemon.as_ref()?)));
+    let running = || hosts.iter().filter_map(|host| Some((host, host.daemon()?)));
     let runs = |name: &NodeName| running().any(|(host, _)| host.name == *name);
 
     let mut ghosts = Vec::new();
@@ -57,7 +57,7 @@ pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
             };
 
             for (host, other) in running() {
-                let snapshot = other.membership.snapshot();
+                let snapshot = &other.state.members;
                 let member = snapshot.members.get(name).filter(|member| has_left(member));
                 if is_in(GOSSIP, member.map(AsRef::as_ref)) {
                     ghosts.push(format!(
@@ -73,7 +73,7 @@ pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
 
 /// Compares a member with what its own daemon says about it.
 fn disagreement(member: &Member, host: &Host) -> Option<String> {
-    let snapshot = host.daemon.as_ref()?.membership.snapshot();
+    let snapshot = &host.daemon()?.state.members;
     let own = snapshot.members.get(&host.name)?;
 
     // Whether a node is `down` or `discovered` only depends on how long a daemon has known it.

@@ -37,7 +37,7 @@ impl Source {
     /// Returns the answer to a request, or `None` if the request fails.
     pub(crate) fn answer(self, hosts: &[Host], random: &mut fastrand::Rng) -> Option<Vec<Node>> {
         let listed = hosts.iter().filter(|host| !host.is_replaced);
-        let running = listed.clone().filter(|host| host.daemon.is_some()).map(Host::node);
+        let running = listed.clone().filter(|host| host.daemon().is_some()).map(Host::node);
         match self {
             Self::Fixed => Some(listed.map(Host::node).chain(Node::try_new("invented@h")).collect()),
             Self::Correct | Self::Slow => Some(running.collect()),

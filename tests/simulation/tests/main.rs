@@ -8,6 +8,7 @@ mod gossip;
 mod guard;
 mod overload;
 mod random;
+mod restarts;
 mod search;
 mod seed_edits;
 mod seeds;
