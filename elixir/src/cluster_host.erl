@@ -111,6 +111,7 @@
           restarts = 0 :: non_neg_integer(),
           %% Members by name, as cluster-host sends them.
           members = #{} :: #{binary() => map()},
+          census = cluster_host_census:new() :: cluster_host_census:census(),
           %% Process that waits for the first connection attempts.
           starter :: reference(),
           %% The cookie, if the configuration of the process contains it.
@@ -346,7 +347,8 @@ init({Given, Starter}) ->
 
 
 handle_call(members, _From, State) ->
-    {reply, correct(lists:map(fun cluster_host_event:member/1, erlang_members(State)), State), State};
+    Members = lists:map(fun cluster_host_event:member/1, cluster_host_census:members(State#state.census)),
+    {reply, correct(Members, State), State};
 handle_call({endpoints, _, _} = Request, From, #state{port = undefined} = State) ->
     %% The next process is sent all queries.
     _ = cluster_host_endpoints:handle_call(Request, From, ?NOT_RUNNING),
@@ -487,16 +489,9 @@ correct(Members, #state{functions = Hidden}) ->
 
 
 %% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
-report_counts(#state{options = Options, telemetry = Telemetry} = State) ->
-    States = [ MemberState || #{<<"state">> := MemberState} <- erlang_members(State) ],
-    Count = fun(Name) -> length([ same || MemberState <- States, MemberState =:= atom_to_binary(Name, utf8) ]) end,
-    Counts = maps:from_list([ {Name, Count(Name)} || Name <- [discovered, up, down, leaving] ]),
+report_counts(#state{options = Options, telemetry = Telemetry, census = Census}) ->
     Instance = maps:get(name, cluster_host_secret:reveal(Options), ?MODULE),
-    cluster_host_telemetry:notify(Telemetry, members, Counts#{total => length(States)}, #{name => Instance}).
-
-
-erlang_members(#state{members = Members}) ->
-    lists:filter(fun cluster_host_event:is_erlang/1, maps:values(Members)).
+    cluster_host_telemetry:notify(Telemetry, members, cluster_host_census:states(Census), #{name => Instance}).
 
 
 ask(Message, Caller, #state{asking = Asking} = State) ->
@@ -772,9 +767,10 @@ handle_message(_, State) ->
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
     Events = cluster_host_event:about_erlang_nodes(Event, maps:get(Node, Members, nil)),
     lists:foreach(fun(Each) -> broadcast(cluster_host_event:new(Each), State) end, Events),
+    Counted = State#state{census = cluster_host_census:set(Node, Member, State#state.census)},
     case Member of
-        nil -> forget(Node, State#state{members = maps:remove(Node, Members)});
-        _ -> State#state{members = Members#{Node => Member}}
+        nil -> forget(Node, Counted#state{members = maps:remove(Node, Members)});
+        _ -> Counted#state{members = Members#{Node => Member}}
     end.
 
 

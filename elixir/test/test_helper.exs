@@ -130,6 +130,23 @@ defmodule TestNode do
   def call(node, module, function, arguments),
     do: :peer.call(node.peer, module, function, arguments, @deadline_ms)
 
+  @doc """
+  Returns how many reductions a process of the node uses while a function runs. It's the least of three runs, because
+  garbage collection counts too.
+  """
+  def work(node, process, function) do
+    Enum.min(
+      for _ <- 1..3 do
+        before = reductions(node, process)
+        function.()
+        reductions(node, process) - before
+      end
+    )
+  end
+
+  defp reductions(node, name) when is_atom(name), do: reductions(node, call(node, :erlang, :whereis, [name]))
+  defp reductions(node, pid), do: elem(call(node, :erlang, :process_info, [pid, :reductions]), 1)
+
   @doc "Stops a node as its service manager does, and waits until its processes have ended."
   def stop(node) do
     daemon = daemon(node)
