@@ -75,8 +75,11 @@
 -define(TICK_MS,              1000).
 -define(UNANSWERED_TICKS_MAX, 10).
 %% After this number, its last status of `disconnect_after` is out of date.
--define(STATUS_TICKS_MAX,  3).
--define(AWAIT_INTERVAL_MS, 50).
+-define(STATUS_TICKS_MAX, 3).
+%% How long `await_members` gives the supervisor to replace a server that has ended. Without one, the caller exits.
+-define(SERVER_RESTART_MS, 50).
+%% The longest timeout that `receive` accepts, which is 49 days.
+-define(RECEIVE_MS_MAX, 16#FFFFFFFF).
 %% Callers of `explain` and `command` that wait for an answer. Earlier ones have exceeded their time limit.
 -define(ASKING_MAX, 100).
 %% `doctor` gives each of its slow checks 10 s.
@@ -93,6 +96,8 @@
           %% Name of this node at the last start of the process.
           local :: node() | undefined,
           unanswered_ticks = 0 :: non_neg_integer(),
+          %% From the end of one process until the next one has tried each node, the members are those of the old one.
+          is_resuming = false :: boolean(),
           %% Time of the last tick, and of the last one that was late because this node was paused.
           ticked = erlang:monotonic_time(millisecond) :: integer(),
           continued :: integer() | undefined,
@@ -120,6 +125,8 @@
           directory :: file:filename() | {error, bad_name} | undefined,
           %% Monitors of the subscribers.
           subscribers = #{} :: #{pid() => reference()},
+          %% Callers of `await_members` by their aliases, each with its count and our monitor of it.
+          waiting = #{} :: #{reference() => {pos_integer(), reference()}},
           %% Callers of `explain` by the name of the node, and of `command` by the ID of their message.
           asking = [] :: [{binary() | pos_integer(), gen_server:from()}],
           %% Changes of this node that the process has accepted, for its next start.
@@ -175,25 +182,35 @@ await_members(Instance, Count, Timeout) ->
 
 
 await_until(Instance, Count, Deadline) ->
-    Connected = lists:filter(fun is_connected/1, members(Instance)),
-    case erlang:monotonic_time(millisecond) < Deadline of
-        _ when length(Connected) >= Count ->
-            ok;
-        true ->
-            timer:sleep(?AWAIT_INTERVAL_MS),
+    Server = cluster_host_instance:server(Instance),
+    Alias = monitor(process, Server, [{alias, demonitor}]),
+    Result =
+        try gen_server:call(Server, {await_members, Count, Alias}) of
+            ok -> ok;
+            waiting -> await_wakeup(Alias, Deadline)
+        after
+            demonitor(Alias, [flush]),
+            receive {Alias, ok} -> ok after 0 -> ok end,
+            gen_server:cast(Server, {stop_waiting, Alias})
+        end,
+    case Result of
+        server_ended ->
+            timer:sleep(?SERVER_RESTART_MS),
             await_until(Instance, Count, Deadline);
-        false ->
-            {error, timeout}
+        _ ->
+            Result
     end.
 
 
-%% A node may wait for its peers before it becomes ready, so waiting for ready ones would block a cold start.
-is_connected(#{state := up}) ->
-    true;
-is_connected(#{reason_code := check_failed, self := IsSelf, topologies := Topologies}) ->
-    IsSelf orelse lists:any(fun(#{connection := Connection}) -> Connection =:= <<"up">> end, Topologies);
-is_connected(_) ->
-    false.
+await_wakeup(Alias, Deadline) ->
+    Left = max(0, Deadline - erlang:monotonic_time(millisecond)),
+    receive
+        {Alias, ok} -> ok;
+        {'DOWN', Alias, _, _, _} -> server_ended
+    after
+        min(Left, ?RECEIVE_MS_MAX) ->
+            {error, timeout}
+    end.
 
 
 %% Returns the instances of a service that should receive requests. Only the first call with these arguments calls a process.
@@ -349,6 +366,14 @@ init({Given, Starter}) ->
 handle_call(members, _From, State) ->
     Members = lists:map(fun cluster_host_event:member/1, cluster_host_census:members(State#state.census)),
     {reply, correct(Members, State), State};
+handle_call({await_members, Count, Alias}, {Pid, _}, #state{waiting = Waiting} = State) ->
+    case has_members(Count, State) of
+        true ->
+            {reply, ok, State};
+        false ->
+            Monitor = monitor(process, Pid, [{tag, {waiter_ended, Alias}}]),
+            {reply, waiting, State#state{waiting = Waiting#{Alias => {Count, Monitor}}}}
+    end;
 handle_call({endpoints, _, _} = Request, From, #state{port = undefined} = State) ->
     %% The next process is sent all queries.
     _ = cluster_host_endpoints:handle_call(Request, From, ?NOT_RUNNING),
@@ -380,6 +405,8 @@ handle_call(_, _From, State) ->
 
 handle_cast({result, Pid, Result}, State) ->
     {noreply, finish_request(Pid, Result, State)};
+handle_cast({stop_waiting, Alias}, State) ->
+    {noreply, stop_waiting(Alias, State)};
 handle_cast({stopping, Node}, #state{members = Members, stopped = Stopped} = State) when is_map_key(Node, Members) ->
     {noreply, State#state{stopped = Stopped#{Node => true}}};
 handle_cast({ready_changed, Nodes}, State) ->
@@ -403,7 +430,7 @@ handle_info(start, #state{port = undefined} = State) ->
 handle_info({Port, {data, {noeol, Part}}}, #state{port = Port, line = Line} = State) ->
     {noreply, State#state{line = [Line | Part]}};
 handle_info({Port, {data, {eol, Part}}}, #state{port = Port, line = Line} = State) ->
-    {noreply, handle_line(iolist_to_binary([Line | Part]), State#state{line = []})};
+    {noreply, wake_waiters(handle_line(iolist_to_binary([Line | Part]), State#state{line = []}))};
 handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     {noreply, restart("cluster-host ended with status ~b", [Status], State)};
 handle_info({'EXIT', Port, Reason}, #state{port = Port} = State) ->
@@ -429,7 +456,7 @@ handle_info({nodeup, Node, _}, State) ->
     State#state.guard =/= off andalso spawn(cluster_host_guard, complete_mesh, [Node]),
     send_visible_nodes(nodes(), State),
     send(#{type => connection_up, node => Node}, State),
-    {noreply, forget(atom_to_binary(Node, utf8), State)};
+    {noreply, wake_waiters(forget(atom_to_binary(Node, utf8), State))};
 handle_info({nodedown, Node, Info}, State) ->
     %% If the node is already connected again, its `nodeup` follows.
     send_visible_nodes(nodes() -- [Node], State),
@@ -441,6 +468,8 @@ handle_info({nodedown, Node, Info}, State) ->
         _ -> ok
     end,
     {noreply, set_setback(atom_to_binary(Node, utf8), true, State)};
+handle_info({{waiter_ended, Alias}, _, process, _, _}, State) ->
+    {noreply, stop_waiting(Alias, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
     cluster_host_endpoints:handle_down(Pid),
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
@@ -470,22 +499,57 @@ terminate(_Reason, #state{port = Port} = State) ->
     close(State).
 
 
+wake_waiters(#state{waiting = Waiting} = State) ->
+    Satisfied = [ Alias || {Alias, {Count, _}} <- maps:to_list(Waiting), has_members(Count, State) ],
+    lists:foreach(fun(Alias) -> Alias ! {Alias, ok} end, Satisfied),
+    lists:foldl(fun stop_waiting/2, State, Satisfied).
+
+
+stop_waiting(Alias, State) ->
+    case maps:take(Alias, State#state.waiting) of
+        {{_, Monitor}, Others} ->
+            demonitor(Monitor),
+            State#state{waiting = Others};
+        error ->
+            State
+    end.
+
+
+%% A correction can only lower the count, so the connections are read only if it would be high enough without one.
+has_members(Count, #state{census = Census} = State) ->
+    case cluster_host_census:connected(Census) >= Count of
+        true ->
+            not needs_correction(State) orelse
+            cluster_host_census:connected_among(nodes([this, connected]), Census) >= Count;
+        false ->
+            false
+    end.
+
+
+correct(Members, State) ->
+    case needs_correction(State) of
+        true ->
+            Connected = maps:from_keys(nodes([this, connected]), true),
+            [ correct_member(Member, Connected) || Member <- Members ];
+        false ->
+            Members
+    end.
+
+
+correct_member(#{name := Name, state := up} = Member, Connected) when not is_map_key(Name, Connected) ->
+    Member#{state := down};
+correct_member(Member, _) ->
+    Member.
+
+
 %% While the process does not answer, its members can be out of date. If all topologies have the usual
 %% functions, the connections of Erlang show which members are no longer up.
-correct(Members, #state{port = Port, unanswered_ticks = 0}) when is_port(Port) ->
-    Members;
-correct(Members, #state{functions = Hidden}) ->
+needs_correction(#state{port = Port, unanswered_ticks = 0, is_resuming = false}) when is_port(Port) ->
+    false;
+needs_correction(#state{functions = Hidden}) ->
     #{nil := Usual} = Functions = cluster_host_secret:reveal(Hidden),
     Transport = fun(Each) -> maps:with([connect, list_nodes], Each) end,
-    IsUsual = lists:usort(lists:map(Transport, maps:values(Functions))) =:= [Transport(Usual)],
-    Connected = maps:from_keys(nodes([this, connected]), true),
-    Correct =
-        fun(#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) ->
-                Member#{state := down};
-           (Member) ->
-                Member
-        end,
-    lists:map(Correct, Members).
+    lists:usort(lists:map(Transport, maps:values(Functions))) =:= [Transport(Usual)].
 
 
 %% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
@@ -631,7 +695,7 @@ close(#state{port = Port, requests = Requests, asking = Asking} = State) ->
     reply_to_all(State#state.updating, {error, ?NOT_RUNNING}),
 
     Idle = State#state{requests = #{}, asking = [], updating = []},
-    set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0}).
+    set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0, is_resuming = true}).
 
 
 reply_to_all(Waiting, Reply) ->
@@ -737,7 +801,7 @@ handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error},
     State#state{updating = Updating};
 handle_message(#{<<"type">> := <<"started">>} = Message, #state{starter = Starter} = State) ->
     cluster_host_instance:started(Starter),
-    set_obstacles(Message, State);
+    set_obstacles(Message, State#state{is_resuming = false});
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
     New = maps:from_list([ {Name, Member} || #{<<"name">> := Name} = Member <- List ]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));

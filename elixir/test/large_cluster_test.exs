@@ -39,6 +39,18 @@ defmodule LargeClusterTest do
     assert work(a, :cluster_host, next_counts) < @members
   end
 
+  test "await_members neither reads the members nor polls", %{tmp_dir: directory} do
+    a = start_among_many(directory)
+
+    for {count, result} <- [{1, :ok}, {2, {:error, :timeout}}] do
+      await = fn -> assert call(a, ClusterHost, :await_members, [count, 200]) == result end
+      assert work(a, :cluster_host, await) < @members
+    end
+
+    waiter = call(a, :erlang, :spawn, [:cluster_host, :await_members, [2, 600_000]])
+    wait_until(fn -> work(a, waiter, fn -> Process.sleep(200) end) == 0 end)
+  end
+
   test "a member that turns out to be no Erlang node is neither listed nor counted" do
     member = %{"name" => "web@127.0.0.1", "state" => "up", "topologies" => []}
     foreign = Map.put(member, "evidence", %{"foreign" => true})

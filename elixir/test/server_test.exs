@@ -97,10 +97,81 @@ defmodule ServerTest do
     wait_until(fn -> state(a, b) == :down end)
     assert daemon(a) == frozen
     assert state(a, a) == :up
+    assert call(a, ClusterHost, :await_members, [2, 0]) == {:error, :timeout}
     assert call(a, ClusterHost, :explain, [b.name]) =~ "cluster-host does not"
     wait_for_end(frozen)
     wait_for_log(a, "cluster-host did not answer")
     wait_until(fn -> {:node_down, b.name} in events(a) end)
+  end
+
+  # Returns a task that waits for the result, once the server knows about the wait.
+  defp begin_to_await(node, count) do
+    before = monitors(node)
+    task = Task.async(fn -> call(node, ClusterHost, :await_members, [count, 1_000_000_000_000]) end)
+    wait_until(fn -> monitors(node) > before end)
+    task
+  end
+
+  defp monitors(node) do
+    {:monitors, monitors} =
+      call(node, Process, :info, [call(node, Process, :whereis, [:cluster_host]), :monitors])
+
+    length(monitors)
+  end
+
+  test "each caller of await_members returns at its own count, even after a crash of the server", %{
+    options: options
+  } do
+    a = start_clustered("a", options)
+    [two, three] = for count <- [2, 3], do: begin_to_await(a, count)
+    start_clustered("b", options)
+    assert Task.await(two, :infinity) == :ok
+    assert Task.yield(three, 0) == nil
+
+    :ok = call(a, :sys, :terminate, [:cluster_host, :crash])
+    start_clustered("c", options)
+    assert Task.await(three, :infinity) == :ok
+  end
+
+  test "the server forgets a caller of await_members that times out", %{options: options} do
+    a = start_clustered("a", options)
+    {:ok, caller} = call(a, Agent, :start, [:cluster_host, :await_members, [2, 0]])
+    assert call(a, Agent, :get, [caller, Function, :identity, []]) == {:error, :timeout}
+    wait_until(fn -> monitors(a) == 0 end)
+  end
+
+  @tag :tmp_dir
+  test "without cluster-host, await_members follows Erlang's connections", %{tmp_dir: directory} do
+    program = Path.join(directory, "cluster-host")
+    install = fn -> File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), program) end
+    install.()
+    b = start("b")
+
+    a =
+      start_clustered("a", topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]], program: program)
+
+    assert call(a, ClusterHost, :await_members, [2, 60_000]) == :ok
+    File.rm!(program)
+    kill([daemon(a)])
+    wait_for_log(a, "no such file or directory")
+    assert call(a, ClusterHost, :await_members, [2, 0]) == :ok
+
+    assert call(a, :erlang, :disconnect_node, [b.name])
+    assert call(a, :net_kernel, :connect_node, [start("stranger", arguments: ["-hidden"]).name])
+    assert call(a, ClusterHost, :await_members, [2, 0]) == {:error, :timeout}
+
+    waiter = begin_to_await(a, 2)
+    assert call(a, :net_kernel, :connect_node, [b.name])
+    assert Task.await(waiter, :infinity) == :ok
+
+    # The next daemon starts out with the old members.
+    kill([b.pid])
+    wait_for_cluster([a])
+    follow(a)
+    waiter = begin_to_await(a, 2)
+    install.()
+    wait_until(fn -> {:node_down, b.name} in events(a) end)
+    assert Task.shutdown(waiter) == nil
   end
 
   test "a lost connection is reported, however many messages wait for cluster-host", %{options: options} do
