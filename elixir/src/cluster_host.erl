@@ -454,12 +454,12 @@ handle_info({nodedown, Node, _}, #state{local = Node} = State) ->
     {noreply, rename(State)};
 handle_info({nodeup, Node, _}, State) ->
     State#state.guard =/= off andalso spawn(cluster_host_guard, complete_mesh, [Node]),
-    send_visible_nodes(nodes(), State),
+    send_visible_nodes([], State),
     send(#{type => connection_up, node => Node}, State),
     {noreply, wake_waiters(forget(atom_to_binary(Node, utf8), State))};
 handle_info({nodedown, Node, Info}, State) ->
     %% If the node is already connected again, its `nodeup` follows.
-    send_visible_nodes(nodes() -- [Node], State),
+    send_visible_nodes([Node], State),
     Reason = reason(proplists:get_value(nodedown_reason, Info), State),
     send(#{type => connection_down, node => Node, reason => Reason}, State),
     %% A visitor also reports a node that is really dead.
@@ -612,7 +612,7 @@ start(#state{members = Members} = State) ->
         send_to(Port, maps:merge(maps:merge(Message, Resumed), readiness(State))),
         cluster_host_keep_alive:start(Port),
         watch_for_outages(Port, Options),
-        send_visible_nodes(nodes(), Started#state{port = Port}),
+        send_visible_nodes([], Started#state{port = Port}),
         lists:foreach(fun(Watch) -> send_to(Port, Watch) end, cluster_host_endpoints:messages()),
         Started#state{port = Port}
     catch
@@ -658,8 +658,8 @@ set_obstacles(Message, #state{guard = Guard, telemetry = Telemetry} = State) ->
     State#state{guard = cluster_host_guard_status:set_obstacles(Obstacles, Telemetry, Guard)}.
 
 
-send_visible_nodes(Nodes, State) ->
-    State#state.guard =/= off andalso send(#{type => visible_nodes, nodes => Nodes}, State).
+send_visible_nodes(Excluded, State) ->
+    State#state.guard =/= off andalso send(#{type => visible_nodes, nodes => nodes() -- Excluded}, State).
 
 
 %% Returns the time when this node started, which is a number that grows with each start.

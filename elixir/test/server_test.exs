@@ -307,4 +307,18 @@ defmodule ServerTest do
     refute log(a) =~ "node down"
     refute File.read!(b.log) =~ "cluster-host"
   end
+
+  test "without disconnect_after, the server doesn't list all connections when one changes" do
+    b = start("b")
+    a = start_clustered("a", topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]])
+    wait_until(fn -> state(a, b) == :up end)
+    assert call(a, :erlang, :trace_pattern, [{:erlang, :nodes, 0}, true, [:local]]) == 1
+    tracer = call(a, :erlang, :spawn, [:timer, :sleep, [:infinity]])
+    call(a, :erlang, :trace, [call(a, Process, :whereis, [:cluster_host]), true, [:call, tracer: tracer]])
+    follow(a)
+
+    assert call(a, :erlang, :disconnect_node, [b.name])
+    wait_until(fn -> {:node_up, b.name} in events(a) end)
+    assert call(a, Process, :info, [tracer, :messages]) == {:messages, []}
+  end
 end
