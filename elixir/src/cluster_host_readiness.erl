@@ -27,6 +27,9 @@
           asking = #{} :: #{node() => pid()},
           %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
           unfit = #{} :: #{node() => true},
+          %% The nodes in the table. This node has a field of its own, because its name can change.
+          listed = #{} :: #{node() => true},
+          listed_self = [] :: [node()],
           child :: reference() | undefined,
           %% The server `cluster_host`, which passes each new list on to its subscribers.
           server :: pid() | undefined
@@ -90,7 +93,7 @@ init(IsEndpoint) ->
     ok = net_kernel:monitor_nodes(true),
     %% The child is already running if only `ClusterHost` was restarted.
     State = watch_child(#state{}),
-    {ok, publish(lists:foldl(fun ask/2, State, nodes()))}.
+    {ok, publish([], lists:foldl(fun ask/2, State, nodes()))}.
 
 
 handle_call({follow, Server}, _From, State) ->
@@ -101,34 +104,37 @@ handle_call({follow, Server}, _From, State) ->
     %% The server may already have subscribers, which have missed any change since its start.
     notify(Server, ready_nodes()),
     gen_server:cast(Server, child_changed),
-    {reply, ok, publish(set_unfit(Unfit, State#state{server = Server, members = Names}))};
+    Cleared = maps:keys(maps:without(maps:keys(Unfit), State#state.unfit)),
+    Followed = lists:foldl(fun clear/2, State#state{server = Server, members = Names, unfit = Unfit}, Cleared),
+    {reply, ok, publish(maps:keys(State#state.ready), Followed)};
 handle_call(is_asking, _From, #state{asking = Asking} = State) ->
     {reply, map_size(Asking) > 0, State};
 handle_call(child_changed, _From, State) ->
-    {reply, ok, publish(watch_child(State))}.
+    {reply, ok, publish([], watch_child(State))}.
 
 
 handle_cast(_, State) ->
     {noreply, State}.
 
 
-handle_info({cluster_host, #{node := Node, member := Member}}, #state{unfit = Unfit} = State) ->
+handle_info({cluster_host, #{node := Node, member := Member}}, State) ->
     Members = set(Node, Member =/= nil, State#state.members),
-    {noreply, publish(set_unfit(set(Node, is_unfit(Member), Unfit), State#state{members = Members}))};
+    {noreply, publish([Node], set_unfit(Node, is_unfit(Member), State#state{members = Members}))};
 %% These two also arrive for this node, when it gets or loses its name.
 handle_info({nodeup, Node}, State) ->
-    {noreply, publish(ask(Node, State))};
+    {noreply, publish([], ask(Node, State))};
 handle_info({nodedown, Node}, #state{ready = Ready} = State) ->
-    {noreply, publish(stop_asking(Node, State#state{ready = maps:remove(Node, Ready)}))};
+    {noreply, publish([Node], stop_asking(Node, State#state{ready = maps:remove(Node, Ready)}))};
 %% Other nodes send this message, so its form may not change.
 handle_info({ask, Node}, State) ->
     {noreply, ask(Node, State)};
 handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State)
   when map_get(Node, Asking) =:= Pid ->
     Answer =:= booting andalso erlang:send_after(?BOOTING_MS, self(), {ask, Node}),
-    {noreply, publish(State#state{asking = maps:remove(Node, Asking), ready = set_answer(Node, Answer, Ready)})};
+    Answered = State#state{asking = maps:remove(Node, Asking), ready = set_answer(Node, Answer, Ready)},
+    {noreply, publish([Node], Answered)};
 handle_info({'DOWN', Monitor, _, _, _}, #state{child = Monitor} = State) ->
-    {noreply, publish(watch_child(State))};
+    {noreply, publish([], watch_child(State))};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -153,11 +159,16 @@ is_unfit(#{reason_code := Code}) -> lists:member(Code, [check_failed, unreachabl
 is_unfit(_) -> false.
 
 
+set_unfit(Node, false, #state{unfit = Unfit} = State) when is_map_key(Node, Unfit) ->
+    clear(Node, State);
+set_unfit(Node, IsUnfit, #state{unfit = Unfit} = State) ->
+    State#state{unfit = set(Node, IsUnfit, Unfit)}.
+
+
 %% cluster-host also stops advising against a node when it forgets it, and a dead machine stays connected for a minute.
 %% So only a new answer can bring a node back.
-set_unfit(Unfit, #state{unfit = Before, ready = Ready} = State) ->
-    Cleared = [ Node || Node <- maps:keys(Before), not is_map_key(Node, Unfit) ],
-    lists:foldl(fun ask/2, State#state{unfit = Unfit, ready = maps:without(Cleared, Ready)}, Cleared).
+clear(Node, #state{unfit = Unfit, ready = Ready} = State) ->
+    ask(Node, State#state{unfit = maps:remove(Node, Unfit), ready = maps:remove(Node, Ready)}).
 
 
 %% Each question has its own process, because a paused node or a full connection would block this one.
@@ -208,28 +219,42 @@ set_answer(Node, Answer, Ready) when Answer =:= true; Answer =:= booted -> Ready
 set_answer(Node, _, Ready) -> maps:remove(Node, Ready).
 
 
-publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
+%% Looks at this node and at those that may have changed, and builds a new list only if one of them has.
+publish(Candidates, #state{listed = Listed, unfit = Unfit, child = Child} = State) ->
     IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
-    Others = [ Node || Node <- maps:keys(Ready), runs_application(Node, State), not is_map_key(Node, Unfit) ],
-    Nodes =
+    Self =
         case IsReady of
-            true -> lists:sort([node() | Others]);
-            false -> lists:sort(Others)
+            true -> [node()];
+            false -> []
         end,
-    case ready_nodes() of
-        Nodes ->
-            ok;
-        _ ->
-            ets:insert(?MODULE, {nodes, Nodes}),
-            notify(State#state.server, Nodes)
-    end,
+    Changed = [ Node || Node <- Candidates, is_ready(Node, State) =/= is_map_key(Node, Listed) ],
+    Published =
+        case Changed =:= [] andalso Self =:= State#state.listed_self of
+            true -> State;
+            false -> store(lists:foldl(fun relist/2, State#state{listed_self = Self}, Changed))
+        end,
     announce(IsReady),
+    Published.
+
+
+relist(Node, #state{listed = Listed} = State) ->
+    State#state{listed = set(Node, is_ready(Node, State), Listed)}.
+
+
+store(#state{listed = Listed, listed_self = Self, server = Server} = State) ->
+    Nodes = lists:sort(Self ++ maps:keys(Listed)),
+    ets:insert(?MODULE, {nodes, Nodes}),
+    notify(Server, Nodes),
     State.
 
 
-%% A shell or Livebook has booted too, so a node that can't speak for itself needs a source to vouch for it.
-runs_application(Node, #state{ready = Ready, members = Members}) ->
-    map_get(Node, Ready) =:= true orelse is_map_key(Node, Members).
+is_ready(Node, #state{ready = Ready, members = Members, unfit = Unfit}) ->
+    case Ready of
+        #{Node := true} -> not is_map_key(Node, Unfit);
+        %% A shell or Livebook has booted too, so a node that can't speak for itself needs a source to vouch for it.
+        #{Node := booted} -> is_map_key(Node, Members) andalso not is_map_key(Node, Unfit);
+        #{} -> false
+    end.
 
 
 notify(undefined, _) -> ok;

@@ -57,6 +57,16 @@ defmodule ReadyListTest do
     end
   end
 
+  test "one member's event doesn't read the other members", %{world: world} do
+    down = %{state: :down, reason_code: :unreachable}
+    events = for number <- 1..2_000, do: {:cluster_host, %{node: :"down#{number}@127.0.0.1", member: down}}
+    names = List.duplicate(:cluster_host_readiness, length(events))
+    call(world.a, :lists, :zipwith, [&:erlang.send/2, names, events])
+
+    assert work(world.a, :cluster_host_readiness, fn -> tell(world, hd(events)) end) < length(events)
+    assert ready?(world)
+  end
+
   defp play(:death, world) do
     switch(world, :suspend_process)
     report(world, %{state: :down, reason_code: :unreachable})
