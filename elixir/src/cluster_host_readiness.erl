@@ -17,7 +17,6 @@
 -define(CHILD, cluster_host_ready).
 %% A node that is still booting can't tell us when it has finished, so it is asked again at this interval.
 -define(BOOTING_MS, 250).
--define(POLL_MS,    5).
 
 -record(state, {
           %% Connected nodes whose last answer was that they are ready, or that they have booted without the option.
@@ -25,6 +24,8 @@
           members = #{} :: #{node() => true},
           %% The process that is asking each node. Only the latest question counts.
           asking = #{} :: #{node() => pid()},
+          %% Callers of `await_answers`.
+          waiting = [] :: [gen_server:from()],
           %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
           unfit = #{} :: #{node() => true},
           %% The nodes in the table. This node has a field of its own, because its name can change.
@@ -61,13 +62,7 @@ ready_nodes() ->
 %% Waits until each connected node has answered. There is no time limit.
 -spec await_answers() -> ok.
 await_answers() ->
-    case gen_server:call(?MODULE, is_asking, infinity) of
-        true ->
-            timer:sleep(?POLL_MS),
-            await_answers();
-        false ->
-            ok
-    end.
+    gen_server:call(?MODULE, await_answers, infinity).
 
 
 %% Returns whether this node is a service's endpoint, and so has clients besides the connected nodes.
@@ -107,8 +102,8 @@ handle_call({follow, Server}, _From, State) ->
     Cleared = maps:keys(maps:without(maps:keys(Unfit), State#state.unfit)),
     Followed = lists:foldl(fun clear/2, State#state{server = Server, members = Names, unfit = Unfit}, Cleared),
     {reply, ok, publish(maps:keys(State#state.ready), Followed)};
-handle_call(is_asking, _From, #state{asking = Asking} = State) ->
-    {reply, map_size(Asking) > 0, State};
+handle_call(await_answers, From, #state{waiting = Waiting} = State) ->
+    {noreply, wake_waiters(State#state{waiting = [From | Waiting]})};
 handle_call(child_changed, _From, State) ->
     {reply, ok, publish([], watch_child(State))}.
 
@@ -127,7 +122,7 @@ handle_info({nodedown, Node}, #state{ready = Ready} = State) ->
     {noreply, publish([Node], stop_asking(Node, State#state{ready = maps:remove(Node, Ready)}))};
 %% Other nodes send this message, so its form may not change.
 handle_info({ask, Node}, State) ->
-    {noreply, ask(Node, State)};
+    {noreply, wake_waiters(ask(Node, State))};
 handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State)
   when map_get(Node, Asking) =:= Pid ->
     Answer =:= booting andalso erlang:send_after(?BOOTING_MS, self(), {ask, Node}),
@@ -234,7 +229,7 @@ publish(Candidates, #state{listed = Listed, unfit = Unfit, child = Child} = Stat
             false -> store(lists:foldl(fun relist/2, State#state{listed_self = Self}, Changed))
         end,
     announce(IsReady),
-    Published.
+    wake_waiters(Published).
 
 
 relist(Node, #state{listed = Listed} = State) ->
@@ -255,6 +250,13 @@ is_ready(Node, #state{ready = Ready, members = Members, unfit = Unfit}) ->
         #{Node := booted} -> is_map_key(Node, Members) andalso not is_map_key(Node, Unfit);
         #{} -> false
     end.
+
+
+wake_waiters(#state{asking = Asking, waiting = Waiting} = State) when map_size(Asking) =:= 0 ->
+    lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
+    State#state{waiting = []};
+wake_waiters(State) ->
+    State.
 
 
 notify(undefined, _) -> ok;

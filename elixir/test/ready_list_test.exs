@@ -67,6 +67,18 @@ defmodule ReadyListTest do
     assert ready?(world)
   end
 
+  test "the wait for answers doesn't poll, and ends when the last node answers or is lost", %{world: world} do
+    for finish <- [fn -> switch(world, :resume_process) end, fn -> kill([world.peer.pid]) end] do
+      switch(world, :suspend_process)
+      tell(world, {:ask, world.peer.name})
+      waiter = call(world.a, :erlang, :spawn, [:cluster_host_readiness, :await_answers, []])
+      wait_until(fn -> work(world.a, waiter, fn -> Process.sleep(50) end) == 0 end)
+
+      finish.()
+      wait_until(fn -> not call(world.a, Process, :alive?, [waiter]) end)
+    end
+  end
+
   defp play(:death, world) do
     switch(world, :suspend_process)
     report(world, %{state: :down, reason_code: :unreachable})
