@@ -32,12 +32,17 @@
 %% During the start, all calls of `connect` together wait only this long. libcluster makes them one after the other, so
 %% a few dead nodes would otherwise use up `start_timeout` before the strategy has named a living one.
 -define(START_ATTEMPTS_MS_MAX, 1000).
--define(POLL_MS,               10).
 
 -record(state, {
           source :: cluster_host_secret:hidden(source()),
-          %% The server `cluster_host`, which starts after this process.
-          server :: pid() | undefined,
+          %% Whether each of the topology's members is connected, unless its first attempt is still in flight. The events of
+          %% the server `cluster_host` keep this up to date.
+          outcomes = #{} :: #{node() => boolean()},
+          %% The callers of `connect` that wait for each node's outcome, by the timers of their deadlines.
+          connecting = #{} :: #{node() => #{reference() => gen_server:from()}},
+          %% The callers of `await_attempts`, and the listed nodes that they still wait for.
+          awaiting = [] :: [gen_server:from()],
+          untried = #{} :: #{node() => true},
           %% When each of the strategy's nodes was last connected or asked for. A node that is no longer listed stays in
           %% here, so that it becomes a member again if it connects to us.
           seen = #{} :: #{node() => integer()},
@@ -93,7 +98,7 @@ start_link(Hidden, StartTimeout) ->
     gen_server:start_link({local, process(cluster_host_secret:reveal(Hidden))}, ?MODULE, {Hidden, StartTimeout}, []).
 
 
-%% Tells the source which server knows the outcome of its attempts.
+%% Subscribes to the members of a server that has just started, which show the outcome of each attempt.
 -spec follow(source(), pid()) -> ok.
 follow(Source, Server) ->
     gen_server:call(process(Source), {follow, Server}, infinity).
@@ -107,15 +112,8 @@ end_init(Source) ->
 
 %% Waits until cluster-host has tried each listed node. There is no time limit.
 -spec await_attempts(source()) -> ok.
-await_attempts(#{name := Name} = Source) ->
-    {Server, Listed} = gen_server:call(process(Source), await_attempts, infinity),
-    case Listed -- maps:keys(outcomes(Server, Name)) of
-        [] ->
-            ok;
-        _ ->
-            timer:sleep(?POLL_MS),
-            await_attempts(Source)
-    end.
+await_attempts(Source) ->
+    gen_server:call(process(Source), await_attempts, infinity).
 
 
 %% Returns whether cluster-host may connect a node. It can ask before it has read that the node is no longer listed.
@@ -126,12 +124,12 @@ is_wanted(Source, Node) ->
 
 %% Adds a node, and returns whether it is connected, like `net_kernel:connect_node/1`.
 -spec connect(source(), node()) -> boolean() | ignored.
-connect(#{name := Name, functions := #{connect := Connect}} = Source, Node) ->
+connect(#{functions := #{connect := Connect}} = Source, Node) ->
     case is_node_name(Node) of
         true ->
-            {Server, Deadline} = gen_server:call(process(Source), {add, Node}, infinity),
+            Deadline = gen_server:call(process(Source), {add, Node}, infinity),
             case is_alive() of
-                true -> lists:member(Node, connected(Source)) orelse await_outcome(Server, Name, Node, Deadline);
+                true -> lists:member(Node, connected(Source)) orelse await_outcome(Source, Node, Deadline);
                 false -> ignored
             end;
         %% One such name would invalidate the whole list. The real function fails, and libcluster logs the name.
@@ -167,25 +165,8 @@ is_node_name(Node) ->
     is_atom(Node) andalso re:run(atom_to_binary(Node, utf8), ["\\A", Part, "@", Part, "\\z"], [unicode]) =/= nomatch.
 
 
-await_outcome(Server, Name, Node, Deadline) ->
-    case now_ms() < Deadline andalso outcomes(Server, Name) of
-        false ->
-            false;
-        #{Node := IsConnected} ->
-            IsConnected;
-        #{} ->
-            timer:sleep(?POLL_MS),
-            await_outcome(Server, Name, Node, Deadline)
-    end.
-
-
-%% Returns whether each of a topology's members is connected, unless its first attempt is still in flight.
-outcomes(Server, Name) ->
-    maps:from_list([ {Node, Connection =:= <<"up">>}
-                     || #{name := Node, topologies := Topologies} <- gen_server:call(Server, members, infinity),
-                        #{name := Topology, connection := Connection} <- Topologies,
-                        Topology =:= Name,
-                        Connection =/= <<"connecting">> ]).
+await_outcome(Source, Node, Deadline) ->
+    now_ms() < Deadline andalso gen_server:call(process(Source), {await_outcome, Node, Deadline}, infinity).
 
 
 init({Hidden, StartTimeout}) ->
@@ -211,7 +192,10 @@ start_cleaner(Directory) ->
 
 
 handle_call({follow, Server}, _From, State) ->
-    {reply, ok, State#state{server = Server}};
+    ok = gen_server:call(Server, subscribe, infinity),
+    Members = gen_server:call(Server, members, infinity),
+    Note = fun(#{name := Node} = Member, Noted) -> note_outcome(Node, Member, Noted) end,
+    {reply, ok, lists:foldl(Note, State#state{outcomes = #{}}, Members)};
 handle_call(end_init, _From, #state{presuming = Presuming, start_timeout = Timeout} = State) ->
     %% Usually `await_attempts` ends the start, but nobody calls it after a restart of this process.
     erlang:send_after(Timeout, self(), end_start),
@@ -221,24 +205,31 @@ handle_call(end_init, _From, #state{presuming = Presuming, start_timeout = Timeo
             _ -> Presuming
         end,
     {reply, ok, presume(nodes(), State#state{presuming = Next})};
-handle_call(await_attempts, _From, #state{server = Server, seen = Seen} = State) ->
-    {reply, {Server, listed(Seen, now_ms())}, State#state{start = over}};
+handle_call(await_attempts, From, #state{awaiting = Awaiting} = State) ->
+    {noreply, find_untried(State#state{start = over, awaiting = [From | Awaiting]})};
+handle_call({await_outcome, Node, _}, _From, #state{outcomes = Outcomes} = State) when is_map_key(Node, Outcomes) ->
+    {reply, map_get(Node, Outcomes), State};
+handle_call({await_outcome, Node, Deadline}, From, #state{connecting = Connecting} = State) ->
+    Timer = erlang:start_timer(Deadline, self(), {give_up, Node}, [{abs, true}]),
+    Callers = maps:get(Node, Connecting, #{}),
+    {noreply, State#state{connecting = Connecting#{Node => Callers#{Timer => From}}}};
 handle_call({known, Nodes}, _From, #state{seen = Seen} = State) ->
     {reply, [ Node || Node <- Nodes, is_map_key(Node, Seen) ], State};
-handle_call({add, Node}, _From, #state{server = Server} = State) when Node =:= node() ->
-    {reply, {Server, now_ms()}, State};
+handle_call({add, Node}, _From, State) when Node =:= node() ->
+    {reply, now_ms(), State};
 handle_call({add, _} = Request, From, #state{start = {budget, Budget}} = State) ->
     handle_call(Request, From, State#state{start = {deadline, now_ms() + Budget}});
-handle_call({add, Node}, _From, #state{server = Server, seen = Seen, presumed = Presumed} = State) ->
+handle_call({add, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
     Now = now_ms(),
     Added = State#state{seen = Seen#{Node => Now}, presumed = Presumed -- [Node]},
     case listed(maps:with([Node], Seen), Now) of
-        [] -> {reply, {Server, attempt_deadline(Now, State)}, publish(Added)};
+        [] -> {reply, attempt_deadline(Now, State), publish(Added)};
         %% cluster-host is already retrying this node, so there is no new outcome to wait for.
-        [Node] -> {reply, {Server, Now}, Added}
+        [Node] -> {reply, Now, Added}
     end;
 handle_call({remove, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
-    {reply, true, publish(State#state{seen = maps:remove(Node, Seen), presumed = Presumed -- [Node]})}.
+    Removed = publish(State#state{seen = maps:remove(Node, Seen), presumed = Presumed -- [Node]}),
+    {reply, true, stop_awaiting(Node, Removed)}.
 
 
 handle_cast(stop_presuming, State) ->
@@ -255,7 +246,21 @@ handle_info(refresh, #state{seen = Seen, presumed = Presumed} = State) ->
             true -> maps:with(listed(Renewed, Now), Renewed);
             false -> Renewed
         end,
-    {noreply, publish(State#state{seen = Kept, presumed = connected_among(Presumed, State)})};
+    {noreply, find_untried(publish(State#state{seen = Kept, presumed = connected_among(Presumed, State)}))};
+handle_info({cluster_host, #{node := Node, member := Member}}, State) ->
+    {noreply, note_outcome(Node, Member, State)};
+handle_info({timeout, Timer, {give_up, Node}}, #state{connecting = Connecting} = State) ->
+    case Connecting of
+        #{Node := #{Timer := From} = Callers} when map_size(Callers) =:= 1 ->
+            gen_server:reply(From, false),
+            {noreply, State#state{connecting = maps:remove(Node, Connecting)}};
+        #{Node := #{Timer := From} = Callers} ->
+            gen_server:reply(From, false),
+            {noreply, State#state{connecting = Connecting#{Node := maps:remove(Timer, Callers)}}};
+        %% The outcome came first.
+        #{} ->
+            {noreply, State}
+    end;
 handle_info({nodeup, Node}, State) ->
     {noreply, presume([Node], State)};
 handle_info({nodedown, Node}, #state{presumed = Presumed} = State) when Presumed =/= [] ->
@@ -271,6 +276,48 @@ terminate(_Reason, #state{source = Hidden, cleaner = Cleaner}) ->
     try port_command(Cleaner, "\n") catch error:badarg -> false end,
     #{directory := Directory} = cluster_host_secret:reveal(Hidden),
     file:del_dir_r(Directory).
+
+
+note_outcome(Node, Member, #state{source = Hidden, outcomes = Outcomes, connecting = Connecting} = State) ->
+    #{name := Name} = cluster_host_secret:reveal(Hidden),
+    case outcome(Name, Member) of
+        none ->
+            State#state{outcomes = maps:remove(Node, Outcomes)};
+        IsConnected ->
+            maps:foreach(fun(_, From) -> gen_server:reply(From, IsConnected) end, maps:get(Node, Connecting, #{})),
+            Noted = State#state{outcomes = Outcomes#{Node => IsConnected}, connecting = maps:remove(Node, Connecting)},
+            stop_awaiting(Node, Noted)
+    end.
+
+
+outcome(_, nil) ->
+    none;
+outcome(Name, #{topologies := Topologies}) ->
+    case [ Connection || #{name := Topology, connection := Connection} <- Topologies, Topology =:= Name ] of
+        [Connection] when Connection =/= <<"connecting">> -> Connection =:= <<"up">>;
+        _ -> none
+    end.
+
+
+%% After the last node, the whole list is read once more, because the strategy may have added to it.
+stop_awaiting(Node, #state{untried = Untried} = State) ->
+    case maps:remove(Node, Untried) of
+        Rest when map_size(Rest) =:= 0 -> find_untried(State);
+        Rest -> State#state{untried = Rest}
+    end.
+
+
+%% Answers the callers of `await_attempts` if each listed node has an outcome.
+find_untried(#state{awaiting = []} = State) ->
+    State;
+find_untried(#state{seen = Seen, outcomes = Outcomes, awaiting = Awaiting} = State) ->
+    case [ Node || Node <- listed(Seen, now_ms()), not is_map_key(Node, Outcomes) ] of
+        [] ->
+            lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Awaiting),
+            State#state{awaiting = [], untried = #{}};
+        Untried ->
+            State#state{untried = maps:from_keys(Untried, true)}
+    end.
 
 
 presume(Nodes, #state{presuming = yes, seen = Seen, presumed = Presumed} = State) ->

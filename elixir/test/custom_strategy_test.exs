@@ -6,6 +6,9 @@ defmodule CustomStrategyTest do
   # Longer than the time limit of a call to a node, so a start that waits for it fails the test.
   @never 600_000
 
+  # An attempt with this function lasts until the test ends its process.
+  @gate "defmodule Gate do def connect(_), do: Process.register(self(), :attempt) && Process.sleep(:infinity) end"
+
   defp own(config, more \\ []), do: [topologies: [own: [strategy: Shop.Strategy, config: config] ++ more]]
 
   defp start_own(name, options) do
@@ -172,6 +175,51 @@ defmodule CustomStrategyTest do
     options = own([nodes: nodes, delay: 0], connect: {Slow, :connect, []}) ++ [start_timeout: 40_000]
     start_child(a, ClusterHost.child_spec(options))
     assert call(a, :erlang, :nodes, []) == [b.name]
+  end
+
+  test "the start awaits an attempt without polling, until it ends or the strategy drops the node" do
+    gated = [connect: {Gate, :connect, []}, opts: [deadline: "10m"]]
+    options = own([nodes: [:"gated@127.0.0.1"]], gated) ++ [start_timeout: @never]
+
+    for finish <- [
+          &call(&1, Process, :exit, [call(&1, Process, :whereis, [:attempt]), :kill]),
+          &drop(&1, :"gated@127.0.0.1")
+        ] do
+      a = TestLibcluster.start("a")
+      define(a, @gate)
+      starting = Task.async(fn -> start_child(a, ClusterHost.child_spec(options)) end)
+      wait_until(fn -> call(a, Process, :whereis, [:attempt]) end)
+
+      # The strategy answers once its own call of `connect` has given up.
+      call(a, :sys, :get_state, [Shop.Strategy, :infinity])
+      waiter = wait_until(fn -> List.first(callers(a, source(a))) end)
+      wait_until(fn -> work(a, waiter, fn -> Process.sleep(50) end) == 0 end)
+      assert Task.yield(starting, 0) == nil
+
+      finish.(a)
+      Task.await(starting, :infinity)
+    end
+  end
+
+  defp source(node) do
+    name = Enum.find(call(node, Process, :registered, []), &String.starts_with?("#{&1}", "cluster_host-"))
+    call(node, Process, :whereis, [name])
+  end
+
+  # `Shop.Strategy.disconnect` leaves out the nodes that aren't connected.
+  defp drop(node, other) do
+    {module, function, arguments} = call(node, :sys, :get_state, [Shop.Strategy]).disconnect
+    call(node, module, function, arguments ++ [other])
+  end
+
+  # A call monitors its server, and so does `cluster_host` with each subscriber.
+  defp callers(node, server) do
+    {:monitored_by, all} = call(node, Process, :info, [server, :monitored_by])
+
+    for pid <- all,
+        is_pid(pid),
+        call(node, Process, :info, [pid, :registered_name]) == {:registered_name, []},
+        do: pid
   end
 
   test "the restart limits of libcluster's supervisor apply" do
