@@ -51,7 +51,7 @@
           presuming = later :: later | yes | no,
           %% Such a node is a member for as long as its connection lasts. We never dial it, because the strategy may have
           %% closed the connection itself.
-          presumed = [] :: [node()],
+          presumed = #{} :: #{node() => true},
           %% During the start: how long `connect` may wait, and from its first call on, until when.
           start = over :: {budget, non_neg_integer()} | {deadline, integer()} | over,
           start_timeout :: non_neg_integer(),
@@ -221,15 +221,18 @@ handle_call({add, _} = Request, From, #state{start = {budget, Budget}} = State) 
     handle_call(Request, From, State#state{start = {deadline, now_ms() + Budget}});
 handle_call({add, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
     Now = now_ms(),
-    Added = State#state{seen = Seen#{Node => Now}, presumed = Presumed -- [Node]},
+    Added = State#state{seen = Seen#{Node => Now}, presumed = maps:remove(Node, Presumed)},
     case listed(maps:with([Node], Seen), Now) of
         [] -> {reply, attempt_deadline(Now, State), publish(Added)};
         %% cluster-host is already retrying this node, so there is no new outcome to wait for.
         [Node] -> {reply, Now, Added}
     end;
-handle_call({remove, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
-    Removed = publish(State#state{seen = maps:remove(Node, Seen), presumed = Presumed -- [Node]}),
-    {reply, true, stop_awaiting(Node, Removed)}.
+handle_call({remove, Node}, _From, #state{seen = Seen, presumed = Presumed} = State)
+  when is_map_key(Node, Seen); is_map_key(Node, Presumed) ->
+    Removed = publish(State#state{seen = maps:remove(Node, Seen), presumed = maps:remove(Node, Presumed)}),
+    {reply, true, stop_awaiting(Node, Removed)};
+handle_call({remove, _}, _From, State) ->
+    {reply, true, State}.
 
 
 handle_cast(stop_presuming, State) ->
@@ -246,7 +249,8 @@ handle_info(refresh, #state{seen = Seen, presumed = Presumed} = State) ->
             true -> maps:with(listed(Renewed, Now), Renewed);
             false -> Renewed
         end,
-    {noreply, find_untried(publish(State#state{seen = Kept, presumed = connected_among(Presumed, State)}))};
+    StillConnected = maps:with(connected_among(maps:keys(Presumed), State), Presumed),
+    {noreply, find_untried(publish(State#state{seen = Kept, presumed = StillConnected}))};
 handle_info({cluster_host, #{node := Node, member := Member}}, State) ->
     {noreply, note_outcome(Node, Member, State)};
 handle_info({timeout, Timer, {give_up, Node}}, #state{connecting = Connecting} = State) ->
@@ -261,10 +265,13 @@ handle_info({timeout, Timer, {give_up, Node}}, #state{connecting = Connecting} =
         #{} ->
             {noreply, State}
     end;
+%% The list contains this node, whose name has changed.
+handle_info({nodeup, Node}, State) when Node =:= node() ->
+    {noreply, publish(State)};
 handle_info({nodeup, Node}, State) ->
     {noreply, presume([Node], State)};
-handle_info({nodedown, Node}, #state{presumed = Presumed} = State) when Presumed =/= [] ->
-    {noreply, publish(State#state{presumed = Presumed -- [Node]})};
+handle_info({nodedown, Node}, #state{presumed = Presumed} = State) when is_map_key(Node, Presumed) ->
+    {noreply, publish(State#state{presumed = maps:remove(Node, Presumed)})};
 handle_info(end_start, State) ->
     {noreply, State#state{start = over}};
 handle_info(_, State) ->
@@ -321,13 +328,18 @@ find_untried(#state{seen = Seen, outcomes = Outcomes, awaiting = Awaiting} = Sta
 
 
 presume(Nodes, #state{presuming = yes, seen = Seen, presumed = Presumed} = State) ->
-    New = connected_among(Nodes -- (Presumed ++ maps:keys(Seen)), State),
-    publish(State#state{presumed = New ++ Presumed});
+    Unknown = [ Node || Node <- Nodes, not is_map_key(Node, Seen), not is_map_key(Node, Presumed) ],
+    case connected_among(Unknown, State) of
+        [] -> State;
+        New -> publish(State#state{presumed = maps:merge(Presumed, maps:from_keys(New, true))})
+    end;
 presume(_, State) ->
     State.
 
 
 %% cluster-host calls the same function, and reports its failures.
+connected_among([], _) ->
+    [];
 connected_among(Nodes, #state{source = Hidden}) ->
     try maps:from_keys(connected(cluster_host_secret:reveal(Hidden)), true) of
         Connected -> [ Node || Node <- Nodes, is_map_key(Node, Connected), is_node_name(Node) ]
@@ -354,7 +366,7 @@ publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = B
             true -> [node()];
             false -> []
         end,
-    Nodes = Local ++ listed(Seen, now_ms()) ++ Presumed,
+    Nodes = Local ++ listed(Seen, now_ms()) ++ maps:keys(Presumed),
     Result = write(Directory, cluster_host_json:encode([ atom_to_binary(Node, utf8) || Node <- Nodes ])),
     case Result of
         Before ->

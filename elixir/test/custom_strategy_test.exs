@@ -201,6 +201,26 @@ defmodule CustomStrategyTest do
     end
   end
 
+  test "the list isn't written for a node that doesn't change it" do
+    [early, stranger] = for name <- ~w(early stranger), do: start(name, arguments: ~w(-connect_all false))
+    a = TestLibcluster.start("a", arguments: ~w(-connect_all false))
+    assert call(early, :net_kernel, :connect_node, [a.name])
+    start_child(a, ClusterHost.child_spec(own([])))
+    assert call(a, Shop.Strategy, :connect, [[]]) == :ok
+    source = source(a)
+    assert call(a, :erlang, :trace_pattern, [{:file, :rename, 2}, true, [:call_count]]) == 1
+
+    # The list is also written every 5 s, so one round without a write is enough.
+    wait_until(fn ->
+      call(a, :erlang, :trace_pattern, [{:file, :rename, 2}, :restart, [:call_count]])
+      assert call(a, :net_kernel, :connect_node, [stranger.name])
+      assert drop(a, stranger.name)
+      assert call(a, :erlang, :disconnect_node, [stranger.name])
+      call(a, :sys, :statistics, [source, :get])
+      call(a, :erlang, :trace_info, [{:file, :rename, 2}, :call_count]) == {:call_count, 0}
+    end)
+  end
+
   defp source(node) do
     name = Enum.find(call(node, Process, :registered, []), &String.starts_with?("#{&1}", "cluster_host-"))
     call(node, Process, :whereis, [name])
