@@ -6,9 +6,7 @@
 
 %% Time for a strategy's first timer to fire, and for answers to its first heartbeat. cluster-host gives gossip the same.
 -define(STRATEGY_MS, 100).
--define(POLL_MS,     10).
--define(ANSWER_MS,   1000).
-%% Other nodes read this term, so its key may not change.
+%% Other nodes read this term, so neither its key nor its value may change: a process that ends with the start.
 -define(NEWCOMER,       cluster_host_awaits_peer).
 -define(UNTRIED,        "each node was tried").
 -define(UNSYNCHRONIZED,
@@ -19,8 +17,15 @@
 %% Runs the start. While it awaits a peer, this node doesn't count as one, or two newcomers would satisfy each other.
 -spec as_newcomer(map(), fun(() -> Result)) -> Result.
 as_newcomer(#{await_peer := Ms}, Start) when Ms > 0 ->
-    persistent_term:put(?NEWCOMER, true),
-    try Start() after persistent_term:erase(?NEWCOMER) end;
+    Marker = spawn_link(timer, sleep, [infinity]),
+    persistent_term:put(?NEWCOMER, Marker),
+    try
+        Start()
+    after
+        persistent_term:erase(?NEWCOMER),
+        unlink(Marker),
+        exit(Marker, kill)
+    end;
 as_newcomer(_, Start) ->
     Start().
 
@@ -56,13 +61,40 @@ await_peer(_) ->
     ok.
 
 
+%% Each node is asked by a process of its own, so that a paused one holds up nothing. The first to find a peer ends this
+%% process, and with it the others.
 await_connection() ->
-    case lists:member({ok, false}, erpc:multicall(nodes(), persistent_term, get, [?NEWCOMER, false], ?ANSWER_MS)) of
+    ok = net_kernel:monitor_nodes(true),
+    lists:foreach(fun ask/1, nodes()),
+    ask_new_nodes().
+
+
+ask_new_nodes() ->
+    receive
+        %% This node's own name is announced too, if it changes.
+        {nodeup, Node} when Node =/= node() -> ask(Node);
+        _ -> ok
+    end,
+    ask_new_nodes().
+
+
+ask(Node) ->
+    Waiter = self(),
+    spawn_link(fun() -> becomes_peer(Node) andalso exit(Waiter, connected) end).
+
+
+%% Waits until a node is no newcomer. Returns `false` if the connection is lost first.
+becomes_peer(Node) ->
+    case rpc:call(Node, persistent_term, get, [?NEWCOMER, false]) of
         false ->
-            timer:sleep(?POLL_MS),
-            await_connection();
-        true ->
-            ok
+            true;
+        Marker when is_pid(Marker) ->
+            Monitor = monitor(process, Marker),
+            receive
+                {'DOWN', Monitor, _, _, Reason} -> Reason =/= noconnection
+            end;
+        _ ->
+            false
     end.
 
 

@@ -104,9 +104,30 @@ defmodule CustomStrategyTest do
     for node <- newcomers, do: assert(call(node, :sys, :get_state, [:next]) == [:singleton])
   end
 
-  defp awaits_peer?(node) do
-    code = "Enum.map(Process.list(), &Process.info(&1, :current_stacktrace))"
-    inspect(call(node, Code, :eval_string, [code]), limit: :infinity) =~ ":await_connection"
+  test "with await_peer, the start doesn't poll, and ends when another newcomer has stopped waiting" do
+    [b, c] = newcomers = Enum.map(~w(b c), &TestLibcluster.start/1)
+    spec = ClusterHost.child_spec(own(nodes: []) ++ [await_peer: @never, start_timeout: @never])
+    starts = for node <- newcomers, do: Task.async(fn -> start_child(node, spec) end)
+    wait_until(fn -> Enum.all?(newcomers, &awaits_peer?/1) end)
+    assert call(b, :net_kernel, :connect_node, [c.name])
+    waiter = wait_until(fn -> peer_waiter(b) end)
+    wait_until(fn -> work(b, waiter, fn -> Process.sleep(50) end) == 0 end)
+    assert Task.yield_many(starts, 0) == Enum.map(starts, &{&1, nil})
+
+    # That is what happens at its time limit.
+    call(c, Process, :exit, [wait_until(fn -> peer_waiter(c) end), :kill])
+    Task.await_many(starts, :infinity)
+  end
+
+  defp awaits_peer?(node), do: peer_waiter(node) != nil
+
+  defp peer_waiter(node) do
+    code = """
+    waiting = {:current_function, {:cluster_host_start, :ask_new_nodes, 0}}
+    Enum.find(Process.list(), &(Process.info(&1, :current_function) == waiting))
+    """
+
+    elem(call(node, Code, :eval_string, [code]), 0)
   end
 
   test "with await_peer, a first node starts at the time limit, and a cluster of one doesn't wait" do
