@@ -76,6 +76,8 @@
 -define(UNANSWERED_TICKS_MAX, 10).
 %% After this number, its last status of `disconnect_after` is out of date.
 -define(STATUS_TICKS_MAX, 3).
+%% After this number, a whole interval has passed without an answer, and no caller waits for its first endpoints.
+-define(ENDPOINTS_TICKS_MAX, 2).
 %% How long `await_members` gives the supervisor to replace a server that has ended. Without one, the caller exits.
 -define(SERVER_RESTART_MS, 50).
 %% The longest timeout that `receive` accepts, which is 49 days.
@@ -85,6 +87,7 @@
 %% `doctor` gives each of its slow checks 10 s.
 -define(COMMAND_MS_MAX, 120000).
 -define(NOT_RUNNING,    <<"cluster-host does not run: see the log of this node">>).
+-define(NOT_ANSWERING,  <<"cluster-host does not answer: it is started again if this lasts">>).
 
 %% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
 -record(state, {
@@ -282,7 +285,7 @@ explain(Instance, Node) ->
     try
         gen_server:call(cluster_host_instance:server(Instance), {explain, atom_to_binary(Node, utf8)})
     catch
-        exit:{timeout, _} -> <<"cluster-host does not answer: it is started again if this lasts">>
+        exit:{timeout, _} -> ?NOT_ANSWERING
     end.
 
 
@@ -374,12 +377,10 @@ handle_call({await_members, Count, Alias}, {Pid, _}, #state{waiting = Waiting} =
             Monitor = monitor(process, Pid, [{tag, {waiter_ended, Alias}}]),
             {reply, waiting, State#state{waiting = Waiting#{Alias => {Count, Monitor}}}}
     end;
-handle_call({endpoints, _, _} = Request, From, #state{port = undefined} = State) ->
-    %% The next process is sent all queries.
-    _ = cluster_host_endpoints:handle_call(Request, From, ?NOT_RUNNING),
-    {noreply, State};
 handle_call({endpoints, _, _} = Request, From, State) ->
-    lists:foreach(fun(Message) -> send(Message, State) end, cluster_host_endpoints:handle_call(Request, From, nil)),
+    %% Without a process, nothing is sent now, and the next one is sent all queries.
+    Messages = cluster_host_endpoints:handle_call(Request, From, absence(State)),
+    lists:foreach(fun(Message) -> send(Message, State) end, Messages),
     {noreply, State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) when is_map_key(Pid, Subscribers) ->
     {reply, ok, State};
@@ -724,7 +725,17 @@ check_answers(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = St
     restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
 check_answers(#state{unanswered_ticks = Ticks} = State) ->
     send(#{type => ping}, State),
+    case Ticks + 1 of
+        ?ENDPOINTS_TICKS_MAX -> cluster_host_endpoints:give_up(?NOT_ANSWERING);
+        _ -> ok
+    end,
     State#state{unanswered_ticks = Ticks + 1}.
+
+
+%% Returns why the process won't answer a new query soon, or `nil`.
+absence(#state{port = undefined}) -> ?NOT_RUNNING;
+absence(#state{unanswered_ticks = Ticks}) when Ticks >= ?ENDPOINTS_TICKS_MAX -> ?NOT_ANSWERING;
+absence(_) -> nil.
 
 
 %% The program of a port leads a process group. The group also contains cluster-host if the program is a

@@ -5,7 +5,7 @@
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([handle_call/3, handle_message/1, handle_down/1, messages/0, expire/1]).
+-export([handle_call/3, handle_message/1, handle_down/1, messages/0, give_up/1, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -89,7 +89,7 @@ pair({Key, Value}) ->
 
 
 %% The server runs the remaining functions. This one returns the messages to send to cluster-host, and replies at once
-%% unless the caller has to wait for a first result. `Absence` says why cluster-host isn't running, or is `nil`.
+%% unless the caller has to wait for a first result. `Absence` says why cluster-host can't answer, or is `nil`.
 -spec handle_call({endpoints, query(), subject() | nil}, gen_server:from(), binary() | nil) -> [map()].
 handle_call({endpoints, Query, Subject}, From, Absence) ->
     Table = own_table(),
@@ -187,6 +187,14 @@ messages() ->
 
 message({Service, Parameters}) ->
     #{type => watch, service => Service, parameters => Parameters}.
+
+
+%% Ends the wait for first results, because cluster-host doesn't answer. If it does later, its results replace this one.
+-spec give_up(binary()) -> ok.
+give_up(Absence) ->
+    Table = own_table(),
+    GiveUp = fun(Row) -> store(Table, Row, first_result(Absence)) end,
+    lists:foreach(GiveUp, ets:match_object(Table, {'_', pending, '_', '_'})).
 
 
 %% Marks the results as out of date, because cluster-host has stopped for this reason.

@@ -137,6 +137,26 @@ defmodule ServicesTest do
     assert {:error, {:unknown, _}} = call(a, ClusterHost, :endpoints, ["other"])
   end
 
+  test "a new query doesn't wait for a frozen daemon, and gets its answer later", %{tmp_dir: directory} do
+    a = start_clustered("a", @cluster)
+    start_web(directory, 8001, "eu")
+    wait_for_endpoints(a, "web", [8001])
+    frozen = daemon(a)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
+
+    # The first query is made before the server has noticed. A caller that timed out would get another text.
+    queries = [[attributes: [zone: "eu"]], [peers: true]]
+
+    for options <- queries do
+      assert {:error, {:unknown, text}} = call(a, ClusterHost, :endpoints, ["web", options])
+      assert text =~ "it is started again if this lasts"
+    end
+
+    {_, 0} = System.cmd("kill", ["-CONT", "#{frozen}"])
+    for options <- queries, do: wait_for_endpoints(a, "web", options, [8001])
+    assert daemon(a) == frozen
+  end
+
   test "a service's nodes find each other while unready, and are endpoints only while ready", %{
     tmp_dir: directory
   } do
