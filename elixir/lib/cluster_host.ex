@@ -363,9 +363,13 @@ defmodule ClusterHost do
   @spec disconnect_status(instance()) :: disconnect_status()
   defdelegate disconnect_status(instance \\ :cluster_host), to: :cluster_host
 
-  @doc "Returns a text that explains why a node is, or is not, connected."
-  @spec explain(instance(), node()) :: String.t()
-  defdelegate explain(instance \\ :cluster_host, node), to: :cluster_host
+  @doc """
+  Returns a text that explains why a node is, or is not, connected.
+
+  Given an address, such as `"10.0.0.2"` or `"10.0.0.2:4000"`, it explains each node that is or was there.
+  """
+  @spec explain(instance(), node() | String.t()) :: String.t()
+  defdelegate explain(instance \\ :cluster_host, node_or_address), to: :cluster_host
 
   @doc """
   Runs a command of `cluster-host` for this node, and prints its output. It needs no configuration:

@@ -275,17 +275,30 @@ command(Instance, Line) ->
     end.
 
 
--spec explain(node()) -> binary().
-explain(Node) ->
-    explain(?MODULE, Node).
+%% Explains a node, or each node that is or was at an address, such as `"10.0.0.2"` or `"10.0.0.2:4000"`.
+-spec explain(node() | unicode:chardata()) -> binary().
+explain(NodeOrAddress) ->
+    explain(?MODULE, NodeOrAddress).
 
 
--spec explain(instance(), node()) -> binary().
-explain(Instance, Node) ->
-    try
-        gen_server:call(cluster_host_instance:server(Instance), {explain, atom_to_binary(Node, utf8)})
+-spec explain(instance(), node() | unicode:chardata()) -> binary().
+explain(Instance, NodeOrAddress) ->
+    try gen_server:call(cluster_host_instance:server(Instance), explain_request(NodeOrAddress)) of
+        {_Status, Output} -> Output;
+        Explanation -> Explanation
     catch
         exit:{timeout, _} -> ?NOT_ANSWERING
+    end.
+
+
+explain_request(Node) when is_atom(Node) ->
+    explain_request(atom_to_binary(Node, utf8));
+explain_request(Given) ->
+    <<Text/binary>> = unicode:characters_to_binary(Given),
+    case string:find(Text, "@") of
+        %% The message `explain` takes only a name.
+        nomatch -> {command, [<<"explain">>, <<"--">>, Text]};
+        _ -> {explain, Text}
     end.
 
 

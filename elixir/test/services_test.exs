@@ -192,6 +192,18 @@ defmodule ServicesTest do
     assert text =~ "#{a.name}: in its release, run: bin/#{release} rpc 'ClusterHost.drain()'"
   end
 
+  test "explain takes an address, as the command does", %{tmp_dir: directory} do
+    a = start_clustered("a", @cluster)
+    web = start_web(directory, 8001, "eu")
+    wait_for_endpoints(a, "web", [8001])
+
+    for subject <- ["127.0.0.1:8001", ~c"127.0.0.1", :"127.0.0.1", "#{web.name}"],
+        do: assert(call(a, ClusterHost, :explain, [subject]) =~ "#{web.name} has been up")
+
+    assert call(a, ClusterHost, :explain, ["127.0.0.9"]) =~ "no node is at 127.0.0.9"
+    refute call(a, ClusterHost, :explain, ["--help"]) =~ "Usage"
+  end
+
   test "the commands run without any configuration", %{tmp_dir: directory} do
     a = start_clustered("a", @cluster)
     web = start_web(directory, 8001, "eu")
