@@ -35,6 +35,7 @@ DETECTOR_RUNS = [
 # The commands of each benchmark. The last command prints the tables.
 BENCHMARKS = {
     **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
+    "newcomer": [["scripts/isolated.sh", *PYTHON, "tests.lab.newcomer", "--program", BUNDLE]],
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
     "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
