@@ -436,7 +436,9 @@ handle_cast(_, State) ->
 handle_info(start, #state{port = undefined} = State) ->
     case is_stopping() of
         false ->
-            {noreply, start(State)};
+            Started = start(State),
+            load_modules(),
+            {noreply, Started};
         true ->
             cluster_host_instance:started(State#state.starter),
             {noreply, State}
@@ -635,6 +637,13 @@ start(#state{members = Members} = State) ->
         error:Reason ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
     end.
+
+
+%% Outside a release, a module is loaded on its first call, one at a time. Erlang's first handshake would have to wait
+%% for `dist_util`, behind all that the first log line needs. So we use the time in which the process starts. `telemetry`
+%% is optional, and gets events only if it's loaded.
+load_modules() ->
+    lists:foreach(fun code:ensure_loaded/1, [dist_util, telemetry, cluster_host_event]).
 
 
 readiness(State) ->

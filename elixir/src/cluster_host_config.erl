@@ -8,6 +8,8 @@
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, exact/1, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
+-include_lib("kernel/include/file.hrl").
+
 %% A topology that libcluster runs also has a `source`, which decides whether a node may be connected.
 -type functions() :: #{
                        connect | list_nodes => {module(), atom(), list()},
@@ -86,7 +88,7 @@ options(Argument) ->
     Defaults = #{
                  start_timeout => ?START_TIMEOUT_MS,
                  start_cookie => erlang:get_cookie(),
-                 source_prefix => cluster_host_source:directory_prefix()
+                 source_prefix => source_prefix()
                 },
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
@@ -103,6 +105,27 @@ options(Argument) ->
             Rest#{topologies => Topologies ++ topologies(Options)};
         Options ->
             Options
+    end.
+
+
+%% Returns the start of a unique path for one instance's sources, or `nil` if no directory is writable. A container
+%% with a read-only root file system usually still has /dev/shm.
+-spec source_prefix() -> binary() | nil.
+source_prefix() ->
+    Candidates = [os:getenv("TMPDIR", ""), os:getenv("TEMP", ""), "/tmp", "/dev/shm"],
+    {Random, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
+    case lists:filter(fun is_writable/1, Candidates) of
+        [] ->
+            nil;
+        [Parent | _] ->
+            unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
+    end.
+
+
+is_writable(Directory) ->
+    case file:read_file_info(Directory) of
+        {ok, #file_info{type = directory, access = read_write}} -> true;
+        _ -> false
     end.
 
 

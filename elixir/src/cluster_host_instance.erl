@@ -176,6 +176,8 @@ check(Options) ->
     {Program, Arguments} = cluster_host_config:program(Options),
     %% The end of a port must not end the caller, or leave messages in its mailbox.
     {Pid, Monitor} = spawn_monitor(fun() -> run_and_exit(Program, Arguments, Line) end),
+    %% Outside a release, a module is loaded on its first call. The next steps need these, and we're waiting anyway.
+    lists:foreach(fun code:ensure_loaded/1, [cluster_host_start, cluster_host_telemetry, cluster_host_census]),
     receive
         {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun(Output) -> errors(Output, Options) end, Lines);
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->

@@ -7,14 +7,13 @@
 -module(cluster_host_source).
 -behaviour(gen_server).
 
--export([directory_prefix/0, file/1, wrap/1]).
+-export([file/1, wrap/1]).
 -export([start_link/2, follow/2, end_init/1, await_attempts/1, is_wanted/2]).
 -export([connect/2, disconnect/2, list_nodes/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export([listed/2]).
 -export_type([source/0]).
 
--include_lib("kernel/include/file.hrl").
 -include_lib("kernel/include/logger.hrl").
 
 %% `name` is the topology's name in cluster-host, and `functions` are the ones that the user configured.
@@ -58,27 +57,6 @@
           cleaner :: port() | undefined,
           last_write = ok :: ok | {error, term()}
          }).
-
-
-%% Returns the start of a unique path for the lists of one instance, or `nil` if no directory is writable. A container
-%% with a read-only root file system usually still has /dev/shm.
--spec directory_prefix() -> binary() | nil.
-directory_prefix() ->
-    Candidates = [os:getenv("TMPDIR", ""), os:getenv("TEMP", ""), "/tmp", "/dev/shm"],
-    {Random, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
-    case lists:filter(fun is_writable/1, Candidates) of
-        [] ->
-            nil;
-        [Parent | _] ->
-            unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
-    end.
-
-
-is_writable(Directory) ->
-    case file:read_file_info(Directory) of
-        {ok, #file_info{type = directory, access = read_write}} -> true;
-        _ -> false
-    end.
 
 
 %% Returns the path of the list in a source's directory.

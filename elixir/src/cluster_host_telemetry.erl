@@ -13,7 +13,6 @@
 %% Starts the process, which ends with the caller.
 -spec start_link() -> pid().
 start_link() ->
-    _ = code:ensure_loaded(telemetry),
     Server = self(),
     spawn_link(fun() -> loop(monitor(process, Server)) end).
 

@@ -91,6 +91,27 @@ defmodule StartTest do
     start_clustered("b", topologies: [], start_timeout: @never)
   end
 
+  @tag :tmp_dir
+  test "the start loads what the first connection and event need, but no source", %{tmp_dir: directory} do
+    {:ok, :telemetry, code} = :compile.forms([{:attribute, 1, :module, :telemetry}])
+    File.write!(Path.join(directory, "telemetry.beam"), code)
+    a = start("a")
+    true = call(a, :code, :add_patha, [to_charlist(directory)])
+
+    loaded = fn ->
+      Enum.filter([:dist_util, :telemetry, :cluster_host_source], &call(a, :erlang, :module_loaded, [&1]))
+    end
+
+    assert loaded.() == []
+
+    start_child(
+      a,
+      ClusterHost.child_spec(topologies: [shop: [strategy: "exec", config: [command: ["true"]]]])
+    )
+
+    assert loaded.() == [:dist_util, :telemetry]
+  end
+
   test "without a program that runs, only a node without a name starts" do
     foreign = Path.join(System.tmp_dir!(), "foreign")
     # The first bytes of a program for macOS.
