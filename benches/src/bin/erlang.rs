@@ -8,9 +8,6 @@
 //! ```
 //!
 //! The member dials `x@` itself each time it starts, so that no round waits for the host to dial again.
-//!
-//! To compare the formation of a cluster with libcluster, set `LIBCLUSTER_EBIN` to the directory of its
-//! compiled modules.
 
 use std::{
     error::Error,
@@ -26,8 +23,6 @@ use std::{
 use benches::{Lines, Process, WAIT_MAX, median, ns_each, pause, percentile, table, wall};
 use serde_json::Value;
 
-/// Number of clusters that each program forms.
-const FORMATIONS: usize = 11;
 /// Number of kills. They take two minutes, because a member is `up` only after 10 s if its last connection
 /// was short.
 const KILLS: usize = 25;
@@ -47,51 +42,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let lab = Lab::new(scratch.path())?;
     table::header(&table::COMPARISONS);
-    formation(&lab)?;
     let (beam, beam_output) = lab.beam(LOCAL, PRINT_NODEDOWN)?;
     kills(&lab, &beam_output)?;
     footprint(&lab, &beam)
-}
-
-/// Measures the time from the start of three Elixir nodes until each is connected with both others.
-fn formation(lab: &Lab) -> Result<(), Box<dyn Error>> {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../elixir/src");
-    let compiled = Command::new("sh")
-        .args(["-c", "erlc -o \"$0\" *.erl"])
-        .arg(&lab.scratch)
-        .current_dir(sources)
-        .status()?;
-    if !compiled.success() {
-        return Err("cannot compile the package for Erlang".into());
-    }
-    let port = UdpSocket::bind("127.0.0.1:0")?.local_addr()?.port();
-    let topologies = |strategy| {
-        format!(
-            r#"[bench: [strategy: Cluster.Strategy.{strategy}, config: [port: {port}, multicast_if: "127.0.0.1", secret: "s"]]]"#
-        )
-    };
-    let Lab { program, plugins, .. } = lab;
-    let start_ours = format!(
-        ":cluster_host.start_link(topologies: {}, program: {program:?}, plugin_directory: {plugins:?})",
-        topologies("AuthenticatedGossip")
-    );
-    let start_theirs = format!("Cluster.Supervisor.start_link([{}])", topologies("Gossip"));
-    let libcluster = std::env::var_os("LIBCLUSTER_EBIN").map(PathBuf::from);
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for _formation in 0..FORMATIONS {
-        ours.push(lab.form_cluster(&lab.scratch, &start_ours)?);
-        if let Some(modules) = &libcluster {
-            theirs.push(lab.form_cluster(modules, &start_theirs)?);
-        }
-    }
-    let case = "From the start of three Elixir nodes to a complete cluster, by gossip";
-    let (ours, theirs) = (median(ours), median(theirs));
-    if libcluster.is_some() {
-        table::compare(case, ours, ("libcluster", theirs), &table::ratio_goal(ours / theirs, 1.1));
-    } else {
-        table::row(&[case, &table::time(ours), "not measured, because `LIBCLUSTER_EBIN` is not set", "", ""]);
-    }
-    Ok(())
 }
 
 /// Measures the time from `kill -9` of a member to its `node_down` event, and to the `nodedown` of the BEAM
@@ -173,12 +126,11 @@ impl Lab {
         let plugins = scratch.join("plugins");
         fs::create_dir(&plugins)?;
         fs::set_permissions(&plugins, fs::Permissions::from_mode(0o755))?;
-        for file in ["libstrategy_epmd.so", "libstrategy_gossip.so"] {
-            let plugin = plugins.join(file);
-            fs::copy(benches::plugin(file), &plugin)
-                .map_err(|error| format!("{file}, which `make plugins` builds: {error}"))?;
-            fs::set_permissions(&plugin, fs::Permissions::from_mode(0o755))?;
-        }
+        let file = "libstrategy_epmd.so";
+        let plugin = plugins.join(file);
+        fs::copy(benches::plugin(file), &plugin)
+            .map_err(|error| format!("{file}, which `make plugins` builds: {error}"))?;
+        fs::set_permissions(&plugin, fs::Permissions::from_mode(0o755))?;
         let cookie = scratch.join("cookie");
         fs::write(&cookie, COOKIE)?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
@@ -229,46 +181,6 @@ impl Lab {
     /// Waits until epmd has forgotten a node: its name is taken until then.
     fn wait_forgotten(&self, name: &str) -> Result<(), Box<dyn Error>> {
         self.wait_listed(name, false)
-    }
-
-    /// Starts three Elixir nodes that evaluate `start`. Returns the nanoseconds until they are connected.
-    fn form_cluster(&self, modules: &Path, start: &str) -> Result<f64, Box<dyn Error>> {
-        let names = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
-        let script = format!(
-            ":net_kernel.monitor_nodes(true); {{:ok, _}} = {start}; \
-             for _ <- 1..2, do: (receive do {{:nodeup, _}} -> :ok end); IO.puts(:connected); Process.sleep(:infinity)"
-        );
-        let (begin, mut nodes) = (wall(), Vec::new());
-        for name in names {
-            let mut child = Command::new("elixir")
-                .args([
-                    "--erl",
-                    "-start_epmd false",
-                    "--cookie",
-                    COOKIE,
-                    "--name",
-                    name,
-                    "-e",
-                    &script,
-                    "-pa",
-                ])
-                .arg(modules)
-                .env("ERL_EPMD_PORT", self.epmd_port.to_string())
-                .env("LC_ALL", "C.UTF-8")
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .spawn()
-                .map_err(|error| format!("elixir, of the package elixir: {error}"))?;
-            let output = Lines::of(BufReader::new(child.stdout.take().ok_or("no output of elixir")?));
-            nodes.push((Process(child), output));
-        }
-        let mut end = begin;
-        for (_node, output) in &nodes {
-            end = end.max(output.wait("both connections", |line| line == "connected")?);
-        }
-        drop(nodes);
-        names.into_iter().try_for_each(|name| self.wait_forgotten(name))?;
-        Ok(nanoseconds_between(begin, end))
     }
 
     fn wait_listed(&self, name: &str, listed: bool) -> Result<(), Box<dyn Error>> {
