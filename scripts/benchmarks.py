@@ -2,6 +2,7 @@
 """Runs the benchmarks that `make bench` has built, one at a time, and writes docs/reference/benchmarks.md.
 
 The page changes only if all benchmarks have run, so it never mixes two runs. The tables are also in target/bench/.
+The page leaves out the goals, and the ratios that they are judged by.
 With names of benchmarks as arguments, only these run. The exit code is 1 if a benchmark fails or misses a goal.
 """
 
@@ -25,6 +26,7 @@ BUNDLE = TARGET / "release/cluster-host"
 # These labs need OTP 29. The other benchmarks use the Erlang on the PATH.
 WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['PATH']}"]
 PODS = [*PROGRAM, "--plugins", "plugins", "--bundle", BUNDLE, "--directory", RESULTS / "pods"]
+STATE_OPTIONS = os.environ.get("STATE_OPTIONS", "").split()
 POWER_LOSS = "power_loss_ends_ten_times_sooner_than_with_a_service"
 DETECTOR_RUNS = [
     "--nodes 50 --setups gossip list serf --steps timing accuracy join cases beam",
@@ -32,17 +34,20 @@ DETECTOR_RUNS = [
     # During faults, three clusters of this size would overload two cores.
     "--nodes 100 --setups gossip serf --steps tags drain kill hole deaf stop split",
 ]
+# What only serves to judge a goal: whole columns, and marks or ratios inside a cell.
+GOAL_COLUMNS = {"Goal", "Ratio", "Ratio to no load", "Worse"}
+GOAL_MARKS = re.compile(r" \*\*MISSED\*\*| \(goal: [^)]*\)| \((under |over )?\d+\.\d+\)")
 # The commands of each benchmark. The last command prints the tables.
 BENCHMARKS = {
     **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
     "newcomer": [["scripts/isolated.sh", *PYTHON, "tests.lab.newcomer", "--program", BUNDLE]],
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
-    "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
+    "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *STATE_OPTIONS]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
     "many_nodes": [[*PYTHON, "tests.lab.many_nodes", "--directory", TARGET / "many-nodes"]],
-    "overload": [[*PYTHON, "tests.lab.overload", *PROGRAM, "--directory", TARGET / "overload", "--jobs", "2"]],
+    "overload": [[*PYTHON, "tests.lab.overload", *PROGRAM, "--jobs", "2"]],
     "deploys": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
     "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
     "tuning": [[*PYTHON, "tests.lab.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],
@@ -62,13 +67,14 @@ def main():
         return 1
     if "detector" in names:
         (RESULTS / "failure-detection.jsonl").unlink(missing_ok=True)
-    is_complete = set(names) == set(BENCHMARKS)
+    # Other options, such as a comparison with another build, don't belong on the page.
+    is_complete = set(names) == set(BENCHMARKS) and not STATE_OPTIONS
     sections = {"conditions": conditions()} if is_complete else {}
     sections |= {name: run(name) for name in names}
     if failed := [name for name in names if sections[name] is None]:
         return f"error: these benchmarks failed, so {PAGE} is unchanged: {' '.join(failed)}"
     if is_complete:
-        fill(PAGE, sections)
+        fill(PAGE, {name: without_goals(text) for name, text in sections.items()})
         shutil.copy(RESULTS / "failure-detection.svg", "docs/images")
     missed = [name for name in names if "**MISSED**" in sections[name]]
     return f"goals missed in: {' '.join(missed)}" if missed else 0
@@ -82,6 +88,23 @@ def run(name):
     print(tables, flush=True)
     (RESULTS / f"{name}.md").write_text(tables + "\n")
     return None if any(process.returncode for process in processes) else tables
+
+
+def without_goals(text: str) -> str:
+    """Returns a benchmark's output with only its measured figures."""
+    parts = text.split("\n\n")
+    return "\n\n".join(table_without_goals(part) if part.startswith("|") else part for part in parts)
+
+
+def table_without_goals(text: str) -> str:
+    lines = GOAL_MARKS.sub("", text).splitlines()
+    header, _, *rows = [[cell.strip() for cell in line[1:-1].split("|")] for line in lines]
+    kept = [index for index, title in enumerate(header) if title not in GOAL_COLUMNS]
+    header, *rows = [[row[index] for index in kept] for row in (header, *rows)]
+
+    lines = ["| " + " | ".join(row) + " |" for row in (header, *rows) if any(row[1:])]
+    lines.insert(1, "|" + "---|" * len(header))
+    return "\n".join(lines)
 
 
 def conditions():

@@ -1,4 +1,4 @@
-"""Measures clusters of hundreds of real library nodes, next to the same nodes built from an earlier commit.
+"""Measures clusters of hundreds of real library nodes.
 
 A cluster runs in one process, benches/many-nodes, and in one network namespace. Each node needs about 0.5 % of a core.
 """
@@ -20,14 +20,12 @@ from tests.lab.processes import become_root, cpu_seconds, end_with_parent, run
 from tests.lab.tables import marked, table
 
 DRIVER = Path("benches/many-nodes")
-# The last commit that sent a goodbye only once, and had every node search for each dead member.
-BASELINE = "4a5f9149"
 SEEDS = [0, 1, 2]
 WAIT_SECONDS_MAX = 180
 REST_SECONDS = 30
 FEW_NODES = 3
 # A partition saturates two cores in a larger cluster, and has to drop all TCP, so slow nodes would look unreachable.
-# Cutting off only a few nodes is still fine, except for earlier commits, which may never recover from it.
+# Cutting off only a few nodes is still fine.
 PARTITION_NODES_MAX = 100
 DEPARTURES = 1_000
 DEPARTURES_PER_BATCH = 20
@@ -54,29 +52,33 @@ ROWS = {
     "search": ("Packets per second that three dead members cost the cluster", "{:,.0f}"),
     "false_reports": ("False reports", "{}"),
 }
-# The highest ratio to the baseline, by row and size.
-GOALS = {("lost_page", 25): 0.1, ("lost_page", 100): 0.1, ("lost_page", 400): 0.1, ("search", 400): 0.05}
+# The highest value, by row and size.
+GOALS = {("lost_page", 25): 1, ("lost_page", 100): 1, ("lost_page", 400): 1, ("search", 400): 53}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--directory", type=Path, default="target/many-nodes", help="where to build the nodes")
-    parser.add_argument("--baseline", default=BASELINE, help="the commit to compare with")
+    parser.add_argument("--baseline", help="a commit to measure too")
     parser.add_argument("--nodes", type=int, nargs="+", default=[25, 100, 400], help="the cluster sizes")
     options = parser.parse_args()
     become_root()
 
     directory = options.directory.resolve()
-    current = build(ROOT, directory / "current")
-    baseline = build(export(options.baseline, directory / "source"), directory / "baseline")
+    report(build(ROOT, directory / "current"), options.nodes)
+    if options.baseline:
+        print(f"\nAt commit {options.baseline}:\n")
+        report(build(export(options.baseline, directory / "source"), directory / "baseline"), options.nodes)
 
-    results = {size: (measure(current, size), measure(baseline, size, is_baseline=True)) for size in options.nodes}
-    lines = [[title, *(cell(key, size, *results[size]) for size in results)] for key, (title, _) in ROWS.items()]
-    print(table([f"Now, and at commit {options.baseline}", *(f"{size} nodes" for size in results)], lines), end="\n\n")
 
-    ghosts = count_ghosts(current)
-    line = ["Departures that a node still lists", str(ghosts), str(count_ghosts(baseline)), marked("0", ghosts == 0)]
-    print(table([f"{DEPARTURES:,} departures at 5 % loss", "Now", options.baseline, "Goal"], [line]))
+def report(program: Path, sizes: list[int]) -> None:
+    results = {size: measure(program, size) for size in sizes}
+    lines = [[title, *(cell(key, size, results[size]) for size in sizes)] for key, (title, _) in ROWS.items()]
+    print(table(["Measurement", *(f"{size} nodes" for size in sizes)], lines), end="\n\n")
+
+    ghosts = count_ghosts(program)
+    line = ["Departures that a node still lists", str(ghosts), marked("0", ghosts == 0)]
+    print(table([f"{DEPARTURES:,} departures at 5 % loss", "Result", "Goal"], [line]))
 
 
 def export(commit, directory):
@@ -96,21 +98,18 @@ def build(source, target):
     return target / "release/many-nodes"
 
 
-def cell(key, size, current, baseline):
-    if key not in current:
+def cell(key: str, size: int, result: dict[str, float]) -> str:
+    if key not in result:
         return "–"
 
     _, unit = ROWS[key]
-    if key not in baseline:
-        return unit.format(current[key])
-
-    text = f"{unit.format(current[key])}, was {unit.format(baseline[key])}"
-    if ratio_max := GOALS.get((key, size)):
-        return marked(f"{text} (goal: ratio ≤ {ratio_max})", current[key] <= ratio_max * baseline[key])
+    text = unit.format(result[key])
+    if value_max := GOALS.get((key, size)):
+        return marked(f"{text} (goal: ≤ {unit.format(value_max)})", result[key] <= value_max)
     return text
 
 
-def measure(program, size, is_baseline=False):
+def measure(program, size):
     with running(program) as cluster:
         cluster.grow(size)
         cluster.settle()
@@ -118,8 +117,7 @@ def measure(program, size, is_baseline=False):
 
         result["lost_page"] = max(cluster.join_with_lost_page() for _ in range(2))
         result["replacement"] = statistics.median(cluster.replace() for _ in range(9))
-        if size <= PARTITION_NODES_MAX or not is_baseline:
-            result["few_return"] = statistics.median(cluster.split_and_heal(FEW_NODES) for _ in range(3))
+        result["few_return"] = statistics.median(cluster.split_and_heal(FEW_NODES) for _ in range(3))
         if size <= PARTITION_NODES_MAX:
             result["third_returns"] = statistics.median(cluster.split_and_heal(size // 3) for _ in range(3))
 

@@ -1,4 +1,4 @@
-"""Measures real daemons that are short of CPU time or lose packets, next to those of an earlier commit.
+"""Measures real daemons that are short of CPU time or lose packets.
 
 All daemons of a run share a network namespace, and each has a cgroup with a CPU quota, so this needs the real root.
 """
@@ -20,13 +20,10 @@ from pathlib import Path
 
 from tests.lab import ROOT
 from tests.lab.clock import now
-from tests.lab.many_nodes import export
 from tests.lab.network import Namespace, address
 from tests.lab.processes import end, run, spawn
 from tests.lab.tables import marked, table
 
-# The last commit whose daemons answered a backlog in full, however old it was.
-BASELINE = "db7d780e"
 SECRET = "only for this benchmark, 0123456789abcdef"
 OUTAGE_SECONDS = 10
 RECOVERY_SECONDS = 50
@@ -46,8 +43,7 @@ PERIOD_MICROSECONDS = 100_000
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
-    parser.add_argument("--baseline", type=Path, help=f"the program to compare with (default: a build of {BASELINE})")
-    parser.add_argument("--directory", type=Path, default="target/overload", help="where to build that")
+    parser.add_argument("--baseline", type=Path, help="another program to measure too")
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--jobs", type=int, default=1, help="runs at a time; each needs up to 0.6 cores")
@@ -59,25 +55,19 @@ def main():
     if options.check:
         return 0
 
-    programs = [options.program.resolve(), (options.baseline or build_baseline(options.directory.resolve())).resolve()]
+    programs = [program.resolve() for program in (options.program, options.baseline) if program]
     lines = []
     with ProcessPoolExecutor(options.jobs, max_tasks_per_child=1) as pool:
-        # The two programs take turns, so that a change in the machine's load affects both.
+        # The programs take turns, so that a change in the machine's load affects both.
         runs = {
             name: [pool.submit(measure, name, program) for _ in range(options.runs) for program in programs]
             for name in options.scenarios
         }
         for name, futures in runs.items():
             results = [future.result() for future in futures]
-            lines += rows(name, results[0::2], results[1::2])
-    print(table([f"{options.runs} runs each", "Now", BASELINE, "Goal"], lines))
-
-
-def build_baseline(directory):
-    manifest = export(BASELINE, directory / "source") / "Cargo.toml"
-    places = ["--manifest-path", manifest, "--target-dir", directory]
-    run("cargo", "build", "--release", "--package", "cluster-host", *places)
-    return directory / "release/cluster-host"
+            lines += rows(name, [results[index :: len(programs)] for index in range(len(programs))])
+    columns = ["Median, worst", "Baseline"][: len(programs)]
+    print(table([f"{options.runs} runs each", *columns, "Goal"], lines))
 
 
 def measure(name, program):
@@ -125,17 +115,17 @@ def lost_drains(cluster, size):
     return {"seconds": max(cluster.drain_in_outage([sender], listeners), cluster.drain_in_outage(others, [receiver]))}
 
 
-# Each scenario's title, function and goals.
+# Each scenario's title, function, and goals for its worst run.
 SCENARIOS = {
     "third-6": (
         "A third of 80 is cut off, with 6 millicores each",
         partial(partition, cut_off=26, millicores=6),
-        {"seconds": 20, "false_reports": 0, "datagrams": 0.5},
+        {"seconds": 20, "false_reports": 0, "datagrams": 675},
     ),
     "third-3": (
         "The same with 3 millicores",
         partial(partition, cut_off=26, millicores=3),
-        {"seconds": 50, "datagrams": 0.5},
+        {"seconds": 50, "datagrams": 984},
     ),
     "three": (
         "Three of 80 are cut off, with 4 millicores",
@@ -148,7 +138,8 @@ SCENARIOS = {
 }
 
 
-def rows(name, current, baseline):
+def rows(name: str, results: list[list[dict[str, float]]]) -> list[list[str]]:
+    """Returns a scenario's rows, given each program's runs. The goals apply to the first program."""
     title, _, goals = SCENARIOS[name]
     figures = {
         "seconds": "seconds until all agree",
@@ -157,25 +148,18 @@ def rows(name, current, baseline):
     }
 
     lines = []
-    for key in current[0]:
-        ours = sorted(result[key] for result in current)
-        theirs = sorted(result[key] for result in baseline)
-        if key not in goals:
-            goal = ""
-        elif key == "datagrams":
-            ratio = statistics.median(ours) / statistics.median(theirs)
-            goal = marked(f"ratio ≤ {goals[key]}, is {ratio:.2f}", ratio <= goals[key])
-        else:
-            goal = marked(f"≤ {goals[key]}", ours[-1] <= goals[key])
-        lines.append(
-            [f"{title}: {figures[key]}" if not lines else f"… {figures[key]}", cell(key, ours), cell(key, theirs), goal]
-        )
+    for key in results[0][0]:
+        values = [[result[key] for result in runs] for runs in results]
+        goal = marked(f"≤ {goals[key]}", max(values[0]) <= goals[key]) if key in goals else ""
+        label = f"… {figures[key]}" if lines else f"{title}: {figures[key]}"
+        lines.append([label, *(cell(key, it) for it in values), goal])
     return lines
 
 
 def cell(key, values):
     unit = "{:.1f}" if key == "seconds" else "{:.0f}"
-    return ", ".join("never" if value == float("inf") else unit.format(value) for value in values)
+    shown = statistics.median(values), max(values)
+    return ", ".join("never" if value == float("inf") else unit.format(value) for value in shown)
 
 
 @contextmanager
