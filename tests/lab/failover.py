@@ -35,9 +35,9 @@ DELAY_SECONDS_MAX = 6
 # The same with the failure detector. A busy machine can push a single run past this, so it only applies to a series.
 DETECTOR_DELAY_SECONDS_MAX = 2
 COMPARED_RUNS_MIN = 10
-# Share of the runs in which a returning pair may disconnect the healthy nodes. The goal is 0.6 of the harm that a pair
-# does if it loses its connections one by one, which was 32 of 41 runs.
-PAIR_HARM_MAX = 0.6 * 32 / 41
+# Share of the runs in which a returning pair may disconnect the healthy nodes. A pair that loses its connections one by
+# one does so in about 78 % of the runs, and the goal is 0.6 of that.
+PAIR_HARM_MAX = 0.6 * 0.78
 # A member is removed 10 s after the drop, and its connection has to survive that too.
 REMOVAL_SECONDS = 13
 # More connections than fit into a node's backlog.

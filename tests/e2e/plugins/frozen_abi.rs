@@ -166,7 +166,7 @@ fn long_the_header_works_in_cpp() {
     assert!(out.contains("In C++."), "{out}{errors}");
 }
 
-/// Development builds called several layouts 1.0.
+/// ABI 1.0 has no single layout, so no such plugin is safe to call.
 #[test]
 fn a_plugin_from_before_the_freeze_is_refused() {
     let plugins = Plugins::with(&[]);

@@ -1,7 +1,6 @@
 """Measures what a slow disk, a daemon's age and many streams cost, where a client sees it.
 
-Each figure is compared with a control in the same run. With --baseline, it's also compared with a build that wrote
-its events before publishing them, and kept 16,384 of them.
+Each figure is compared with a control in the same run. With --baseline, it's also compared with another build.
 
 With --test, daemons are killed on a slow disk instead, and the exit code is 1 if a client ends up with the wrong
 members. Everything runs in a network namespace of its own.
