@@ -21,57 +21,47 @@ const LIST_MAX: usize = 8;
 /// The shortest `heartbeat_interval`. Anything faster would only add load.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Options of `gossip` and `authenticated_gossip`. Names and defaults are libcluster's unless noted, so you
-/// can copy a config.
+/// Nodes find each other through UDP heartbeats.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// UDP port to send to and listen on. All nodes use the same one, even on one machine.
+    /// UDP port, the same for all nodes, even on one machine.
     pub port: NonZeroU16,
-    /// Address to bind to. You rarely want this: on Linux, a socket bound to one address receives no
-    /// multicast or broadcast. To pick an interface, use `multicast_if`.
+    /// Address to bind to. On Linux, a specific one receives no multicast or broadcast, so prefer `multicast_if`.
     pub if_addr: Ipv4Addr,
-    /// Address of the interface for multicast, such as "10.0.0.5". Set it on machines with several networks
-    /// or no default route. 127.0.0.1 ignores other machines. Default: that of `interface` in `[node]`, or
-    /// else chosen by the routing table.
+    /// Address of the interface for multicast, for machines with several networks or no default route. 127.0.0.1
+    /// ignores other machines. Default: from `interface` in `[node]`, or the routing table.
     pub multicast_if: Option<Ipv4Addr>,
-    /// Multicast groups for heartbeats, or the broadcast address with `broadcast_only`. The default covers
-    /// libcluster both since and before version 3.3.
+    /// Multicast groups, or the broadcast address. The defaults are libcluster's since and before 3.3.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Ipv4Addr>")]
     pub multicast_addr: Vec<Ipv4Addr>,
-    /// TTL of multicast heartbeats. 1 keeps them on the local network, and 0 on this machine.
+    /// Multicast TTL: 1 keeps heartbeats on the local network, and 0 on this machine.
     pub multicast_ttl: u8,
-    /// Broadcast to `multicast_addr`, such as "10.0.0.255", instead of using multicast. `multicast_if` and
-    /// `multicast_ttl` are then ignored.
+    /// Broadcast to `multicast_addr`, such as "10.0.0.255", ignoring `multicast_if` and `multicast_ttl`.
     pub broadcast_only: bool,
-    /// The cluster's secret, reread every 5 s. Nodes with different secrets ignore each other. To rotate it,
-    /// use a list: the first is used for sending, and all are accepted. `authenticated_gossip` defaults to
-    /// the daemon's `secret`, or else the Erlang cookie. `gossip` defaults to none, so anyone on the network
-    /// can add nodes, which is an error if the daemon has a `secret`.
+    /// Shared secret, reread every 5 s. Of a list, the first sends and all are accepted. `authenticated_gossip`
+    /// defaults to the daemon's `secret`, or else the Erlang cookie. `gossip` defaults to none, so anyone can add
+    /// nodes.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// Whether `secret` is written in hex, starting with `0x`. Use it if libcluster nodes have a binary
-    /// secret. Not in libcluster.
+    /// `secret` is hex, starting with `0x`, to match a binary libcluster secret.
     pub secret_is_hex: bool,
-    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Use the same as for the
-    /// `erlang` connector. Default `$HOME/.erlang.cookie`.
+    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Default: `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
-    /// Environment variable with the Erlang cookie. Replaces `cookie_file`. Default: none.
+    /// Variable with the Erlang cookie. Replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,
-    /// `authenticated_gossip` ignores heartbeats whose timestamp is off by more than this. There is no limit
-    /// if both daemons run the failure detector.
+    /// `authenticated_gossip` ignores heartbeats whose timestamp is off by more, unless both daemons run the failure
+    /// detector.
     pub max_clock_skew: ConfigDuration,
-    /// How many distinct node names to accept while the topology runs. A BEAM node never frees a name, so
-    /// this limits the damage from forged ones. libcluster's default is 10000.
+    /// Distinct names to accept while the topology runs, since a BEAM node never frees one.
     pub max_new_node_names: NonZeroU32,
-    /// Longest time between heartbeats; each wait is a random part of it. Above 100 members, or 2 with the
-    /// failure detector, it grows to keep the total traffic constant.
+    /// Longest random wait between heartbeats. Above 100 members, or 2 with the failure detector, it grows to keep
+    /// traffic constant.
     pub heartbeat_interval: ConfigDuration,
-    /// How long a node may go without a heartbeat before it's silent, and `down` with `connect = "none"`. It
-    /// grows with the interval. Not in libcluster.
+    /// Time without a heartbeat until a node is silent. It grows with the interval.
     pub heartbeat_timeout: ConfigDuration,
 }
 

@@ -16,89 +16,73 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Faster polling would burden the API server. A watch is faster anyway.
 const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 
-/// Finds pods through the Kubernetes API, by selecting Services' EndpointSlices or the pods themselves. It
-/// watches instead of polling, so changes arrive within milliseconds. `kubernetes_…`, `mode` and
-/// `polling_interval` are libcluster's options, and produce the same node names.
+/// Watches Services' EndpointSlices, or pods, through the Kubernetes API.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct KubernetesConfig {
-    /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to the local node's service,
-    /// or else to that part of its own name.
+    /// Node names' part before the `@`. Default: the local node's service, or else its basename.
     pub kubernetes_node_basename: Option<String>,
-    /// Label selector, such as "app=myapp,tier in (web,api)". It matches EndpointSlices, which carry their
-    /// Service's labels, or pods in lookup mode "pods". Required unless `kubernetes_service_name` selects a
-    /// Service.
+    /// Selects Services by their own labels, or pods in lookup mode "pods". Required without `kubernetes_service_name`.
     pub kubernetes_selector: Option<String>,
-    /// One namespace as in libcluster, a list of up to 64, or "*" for all, which needs a ClusterRole.
-    /// Default: that of the service account or kubeconfig context.
+    /// Up to 64 namespaces, or "*", which needs a ClusterRole. Default: the service account's or context's.
     #[schemars(with = "Option<OneOrMany<String>>")]
     pub kubernetes_namespace: Option<Namespaces>,
-    /// The headless Service that gives pods their host names. Required if `mode` is "hostname".
+    /// The Service to list, unless there's a selector. Required with `mode` "hostname".
     pub kubernetes_service_name: Option<String>,
-    /// Directory with the service account's `token`, `ca.crt` and `namespace`. The token is reread for each
-    /// request.
+    /// Directory with `token`, `ca.crt` and `namespace`.
     #[serde(default = "service_account")]
     pub kubernetes_service_account_path: PathBuf,
-    /// The API server's address, such as `10.0.0.1:6443` or `https://api.example:6443`. As in libcluster, a
-    /// name without a port gets the cluster domain appended, unless it ends with that or a dot. Default:
-    /// `$KUBERNETES_SERVICE_HOST` and `$KUBERNETES_SERVICE_PORT`, or else "kubernetes.default.svc".
+    /// The API server's address or URL. A name without a port or final dot gets the cluster domain if it lacks it.
+    /// Default: `$KUBERNETES_SERVICE_HOST` and `$KUBERNETES_SERVICE_PORT`, or "kubernetes.default.svc".
     pub kubernetes_master: Option<String>,
-    /// The cluster domain without ".local". Default "cluster". `$CLUSTER_DOMAIN` overrides it, even in node
-    /// names, where libcluster ignores that.
+    /// The cluster domain without ".local". Default "cluster". `$CLUSTER_DOMAIN` overrides it, even in node names,
+    /// unlike in libcluster.
     pub kubernetes_cluster_name: Option<String>,
-    /// Where addresses come from. "endpoints" reads EndpointSlices, and falls back to Endpoints if those are
-    /// refused. Default "endpoints".
+    /// Where addresses come from. The first two both read EndpointSlices, or Endpoints if those are refused.
     #[serde(default)]
     pub kubernetes_ip_lookup_mode: LookupMode,
-    /// Lets the API server answer the first list from its cache, which is cheaper but may be stale.
+    /// Take the first list from the API server's cache, which is cheaper but may be stale.
     #[serde(default)]
     pub kubernetes_use_cached_resources: bool,
-    /// What follows the `@` in node names: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or, for a
-    /// StatefulSet, "hostname" (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`), which ignores pods without
-    /// one. Default "ip".
+    /// Node names' host: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or "hostname"
+    /// (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`).
     #[serde(default)]
     pub mode: Mode,
-    /// Time between lists, at least "500ms". Used with `poll`, or when watching isn't possible.
+    /// Time between lists when not watching, at least "500ms".
     #[serde(default = "polling_interval")]
     pub polling_interval: ConfigDuration,
 
-    /// Poll, as libcluster always does, instead of watching.
+    /// Poll instead of watching.
     #[serde(default)]
     pub poll: bool,
-    /// Which pods count as ready. Terminating pods are always leaving: they keep their connections but get no
-    /// new ones. Default "ready", or "all" in lookup mode "pods", as in libcluster but without pods that have
-    /// ended.
+    /// Pods that count as ready: published as "ready" (default), "serving" their readiness probe, or "all" that haven't
+    /// ended (default in lookup mode "pods").
     pub include: Option<Include>,
-    /// Which address to use for a dual-stack pod. Default with "pods": its primary one, as in libcluster.
-    /// With Services: the family of the local node's name, `pod_ip` or `$KUBERNETES_SERVICE_HOST`, or else
-    /// "ipv4". Not in libcluster.
+    /// A dual-stack pod's family. Default with "pods": its primary one. With Services: that of the local node's name,
+    /// `pod_ip` or `$KUBERNETES_SERVICE_HOST`, or "ipv4".
     pub prefer: Option<IpFamily>,
-    /// Field selector, such as "spec.nodeName!=node-7" for pods. Not in libcluster.
+    /// Field selector, such as "spec.nodeName!=node-7".
     pub field_selector: Option<String>,
-    /// Cluster domain. Overrides `$CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in libcluster.
+    /// Cluster domain, which overrides `$CLUSTER_DOMAIN` and `kubernetes_cluster_name`.
     pub cluster_domain: Option<String>,
-    /// A kubeconfig file, to use outside a cluster instead of the service account. Not in libcluster.
+    /// A kubeconfig file, instead of the service account.
     pub kubeconfig: Option<PathBuf>,
-    /// The kubeconfig context. Default: the current one. Not in libcluster.
+    /// The kubeconfig context. Default: the current one.
     pub context: Option<String>,
-    /// PEM file with the API server's CA certificates. Default: those of the service account or kubeconfig.
-    /// Not in libcluster.
+    /// PEM file of the API server's CAs. Default: the service account's or kubeconfig's.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the API server's self-signed certificates, reread for each connection. No others are
-    /// accepted. For a certificate from a CA, use `ca_file`.
+    /// PEM file of the API server's self-signed certificates. No others are accepted.
     pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
-    /// HTTP proxy, such as `http://proxy.example:3128`. Default: the kubeconfig's, if any. `$HTTPS_PROXY` is
-    /// ignored unless you write `"${HTTPS_PROXY}"`. Not in libcluster.
+    /// HTTP proxy. Default: the kubeconfig's. `$HTTPS_PROXY` is ignored.
     pub proxy_url: Option<String>,
-    /// Accept any certificate, and "http://" URLs. An attacker on the network can then read the token and
-    /// forge nodes. libcluster before 3.5.1 does this if `ca.crt` is missing.
+    /// Accept any certificate, and "http://" URLs, as libcluster before 3.5.1 does without `ca.crt`. An attacker can
+    /// then read the token and forge nodes.
     #[serde(default)]
     pub insecure_skip_tls_verify: bool,
-    /// The daemon's own pod, used to detect a misnamed local node. Default: `$POD_NAME`, or else `$HOSTNAME`.
-    /// Not in libcluster.
+    /// The daemon's pod, to detect a misnamed local node. Default: `$POD_NAME`, or `$HOSTNAME`.
     pub pod_name: Option<String>,
-    /// That pod's IP address, for the same purpose. Default: `$POD_IP`. Not in libcluster.
+    /// The daemon's pod's address, as with `pod_name`. Default: `$POD_IP`.
     pub pod_ip: Option<IpAddr>,
 }
 

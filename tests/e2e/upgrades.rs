@@ -181,8 +181,11 @@ fn incompatibility(released: &Value, current: &Value) -> Option<String> {
 
 #[test]
 fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
-    let released = options(&read_released("options.txt"));
-    let current = options(include_str!("../../docs/reference/configuration.md"));
+    // The release's reference misprinted this default, which that release rejects too.
+    let released = options(
+        &read_released("options.txt").replace("`services` | table | `[]`", "`services` | table | `{}`"),
+    );
+    let current = options(include_str!("../../cluster-host/src/cli/options/options.txt"));
     assert!(released.len() > 200);
     assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);
     for (heading, option) in current.difference(&released).filter_map(|added| added.split_once(" | ")) {
@@ -196,7 +199,7 @@ fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
     }
 }
 
-/// Returns one text for each type that an option accepts, from the tables of the reference.
+/// Returns one text for each type that an option accepts, from a list that `make reference` writes.
 fn options(page: &str) -> BTreeSet<String> {
     let (mut options, mut heading) = (BTreeSet::new(), "");
     for line in page.lines() {

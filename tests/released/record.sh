@@ -6,8 +6,7 @@ build=$(realpath "${CARGO_TARGET_DIR:-../../target}/debug")
 
 jq --compact-output '{components, paths} | walk(if type == "object" then del(.description, .summary | strings) else . end)' \
     ../../cluster-host/src/api/openapi.json >openapi.json
-awk -F ' [|] ' '/^## Top-level options/ { on = 1 } on && /^#/ { print } on && /^[|] `/ { print $1 " | " $2 " | " $3 " |" }' \
-    ../../docs/reference/configuration.md >options.txt
+cp ../../cluster-host/src/cli/options/options.txt .
 
 work=$(mktemp -d)
 trap 'kill -9 $! 2>/dev/null || true; rm -r "$work"' EXIT

@@ -3,7 +3,10 @@
 #[cfg(test)]
 mod reference_tests;
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    iter,
+};
 
 use cluster_sdk::host::SchemaNode;
 use serde_json::Value;
@@ -18,12 +21,14 @@ const NESTING_MAX: usize = 4;
 #[derive(Debug)]
 pub(super) struct OptionTable(Vec<OptionRow>);
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct OptionRow {
     name: String,
     type_name: String,
     default: String,
     description: String,
+    /// What each possible value means, if the schema says.
+    choices: Option<String>,
 }
 
 impl OptionTable {
@@ -42,8 +47,9 @@ impl OptionTable {
             return writeln!(out, "No options.");
         }
         let mut table = Table::new(&["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"], colour);
-        for OptionRow { name, type_name, default, description } in &self.0 {
-            table.row(&[name, type_name, default, description]);
+        for OptionRow { name, type_name, default, description, choices } in &self.0 {
+            let description = joined(iter::once(description).chain(choices), " ");
+            table.row(&[name, type_name, default, &description.trim_start()]);
         }
         table.print(out)
     }
@@ -70,6 +76,7 @@ fn rows(table: SchemaNode<'_>, key: &str, option: SchemaNode<'_>, nesting: usize
             Some(default) => default.to_string(),
         },
         description: description(option),
+        choices: choices(option),
     }];
     // An option may accept either a table or some other value, such as "never".
     let among_forms = || only(forms(option).into_iter().filter(|form| form.get("properties").is_some()));
@@ -108,16 +115,18 @@ fn only<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
     items.next().is_none().then_some(first)
 }
 
-/// Returns the first paragraph of the option's (or its type's) description, followed by what each possible value means,
-/// such as `"private": The private address`.
+/// Returns the first paragraph of the option's (or its type's) description.
 fn description(option: SchemaNode<'_>) -> String {
-    let own = paragraph(option).or_else(|| paragraph(only(option.branches())?));
+    paragraph(option).or_else(|| paragraph(only(option.branches())?)).unwrap_or_default()
+}
+
+/// Returns what each possible value means, such as `("private": The private address)`.
+fn choices(option: SchemaNode<'_>) -> Option<String> {
     let meaning = |form: SchemaNode<'_>| {
         Some(format!("{}: {}", form.get("const")?, paragraph(form)?.trim_end_matches('.')))
     };
     let choices: Vec<_> = option.expanded().into_iter().skip(1).filter_map(meaning).collect();
-    let choices = (!choices.is_empty()).then(|| format!("({})", choices.join(". ")));
-    joined(own.into_iter().chain(choices), " ")
+    (!choices.is_empty()).then(|| format!("({})", choices.join(". ")))
 }
 
 fn paragraph(node: SchemaNode<'_>) -> Option<String> {

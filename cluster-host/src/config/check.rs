@@ -27,28 +27,27 @@ const HEADERS_RESERVED: [HeaderName; 3] =
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct CheckConfig {
-    /// URL to GET, or a path on the announced address, such as `/health`. Status 200 to 399 passes.
-    /// Same-origin redirects are followed; others pass with a warning.
+    /// URL to GET, or a path on the announced address. Status 200 to 399 passes.
     pub(crate) http: Option<String>,
-    /// Headers for `http`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the
-    /// certificate must match the `host` header, if set.
+    /// Headers for `http`, with values written like secrets. With `https`, the certificate must match any `host`
+    /// header.
     pub(crate) headers: BTreeMap<String, Secret>,
     /// PEM file of CA certificates for `https`. Default: the system's.
     pub(crate) ca_file: Option<PathBuf>,
-    /// Accept any certificate for `https`, as Kubernetes probes do.
+    /// Accept any certificate.
     pub(crate) tls_skip_verify: bool,
-    /// Address that must accept a connection, such as "127.0.0.1:8080". A frozen process still passes.
+    /// Address that must accept a connection.
     pub(crate) tcp: Option<String>,
     /// Program and arguments, run without a shell. Exit code 0 passes.
     pub(crate) exec: Option<Vec<String>>,
-    /// Environment variables to pass to `exec`, besides the usual ones such as `PATH`.
+    /// Variables for `exec` to inherit, besides a hook's usual ones.
     pub(crate) pass_env: Vec<String>,
-    /// How often to run the check.
+    /// Time between checks.
     pub(crate) interval: ConfigDuration,
-    /// Time limit for a check. Raise it if the application can be too busy to answer.
+    /// Time limit. Raise it for a busy application.
     pub(crate) timeout: ConfigDuration,
-    /// Consecutive failures before the node is `down`. One success brings it back `up`. Default: two, or one
-    /// refused connection.
+    /// Consecutive failures before the node is `down`; one success restores it. Default: two, or one refused
+    /// connection.
     pub(crate) failure_threshold: Option<NonZeroU32>,
 }
 

@@ -15,16 +15,14 @@ const LABEL_CHARS_MAX: usize = 63;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DnsConfig {
-    /// UDP and TCP address, such as "127.0.0.1:8600". Clients are not authenticated.
+    /// UDP and TCP address, such as "127.0.0.1:8600".
     #[serde(deserialize_with = "listen")]
     #[schemars(with = "String")]
     pub(crate) listen: SocketAddr,
-    /// Domain for all names, as in `web.service.cluster.internal`. Use "consul" to keep your proxies' Consul
-    /// names.
+    /// Domain for all names. "consul" keeps your proxies' Consul names.
     #[serde(default = "domain_default")]
     pub(crate) domain: String,
-    /// Largest UDP answer to another machine, 512 to 16384 bytes. Raise it for a remote `HAProxy` with over
-    /// 20 instances. Larger values amplify forged queries more.
+    /// Largest UDP answer to another machine, 512 to 16384 bytes. Larger values amplify forged queries more.
     #[serde(default = "udp_bytes_default")]
     pub(crate) udp_bytes_max: u16,
 }

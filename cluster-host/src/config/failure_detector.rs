@@ -25,26 +25,21 @@ use super::problems::Problems;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct FailureDetectorConfig {
-    /// Shared secret, re-read every 5 s. To rotate it, use a list: the first is used for sending, and all are
-    /// accepted. Default: the top-level `secret`, or else the Erlang cookie in `$HOME/.erlang.cookie`.
+    /// The detector's secret. Default: the top-level `secret`, or else the cookie in `$HOME/.erlang.cookie`.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub(crate) secret: Vec<Secret>,
-    /// How long a node may be unreachable before it is `down`. Longer values ride out longer outages, but
-    /// delay every report. Keep it above three round trips. A paused process gets 4 s more.
+    /// How long a node may be unreachable before it's `down`. A paused process gets 4 s more.
     pub(crate) timeout: ConfigDuration,
-    /// Close the Erlang connection to a machine that is still unreachable this long after it was reported,
-    /// such as "3s", so `nodedown` doesn't wait for Erlang's tick. A longer outage becomes a netsplit. Needs
-    /// the Elixir and Erlang package, and all visible nodes must set it. Default: never.
+    /// Close the Erlang connection to a machine that stays unreachable this long after it's reported. A longer outage
+    /// becomes a netsplit. Needs the Elixir and Erlang package. Default: never.
     pub(crate) disconnect_after: Option<ConfigDuration>,
-    /// UDP and TCP port, the same on all nodes. If it's taken, the daemon uses one of the next 15, so daemons
-    /// can share a machine.
+    /// UDP and TCP port, the same on all nodes. If it's taken, one of the next 15 is used.
     pub(crate) port: NonZeroU16,
     /// IP address to listen on. Default: all.
     pub(crate) bind: Option<IpAddr>,
-    /// Where other daemons reach this one if NAT changes the port, such as "10.0.0.5:21000" for a published
-    /// container port. It becomes the node's `failure_detector` attribute. Default: the node's host and
-    /// `port`.
+    /// `IP:PORT` where others reach this daemon behind NAT, announced as the `failure_detector` attribute. Default: the
+    /// node's host and `port`.
     pub(crate) advertise: Option<SocketAddr>,
 }
 

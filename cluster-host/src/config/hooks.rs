@@ -45,37 +45,34 @@ pub(crate) struct HookConfig {
     #[serde(deserialize_with = "name")]
     #[schemars(description = "unique name, under which the hook's position is saved")]
     pub(crate) name: String,
-    /// Program and arguments. The event arrives as JSON on standard input. Exit code 0 means success.
+    /// Program and arguments, with the event on standard input.
     pub(crate) command: Option<Vec<String>>,
-    /// URL to POST each event to. Any 2xx status means success.
+    /// URL to POST each event to.
     pub(crate) post: Option<Url>,
     /// Event kinds to deliver. Default: all.
     pub(crate) events: Option<Vec<EventName>>,
-    /// Only deliver events about these topologies and their members.
+    /// Only events about these topologies and their members.
     pub(crate) topologies: Option<Vec<String>>,
-    /// Only deliver events about nodes that match one of these patterns, with the wildcards `*` and `?`.
+    /// Only events about nodes that match these patterns, with `*` and `?`.
     pub(crate) nodes: Option<Vec<String>>,
-    /// Run once with all members after events have been quiet this long, such as "200ms", and also at
-    /// startup. Use it for hooks that rewrite a file. Default: run for each event.
+    /// Run once, with all members, after events have been quiet this long, and at startup. Default: run for each event.
     pub(crate) debounce: Option<ConfigDuration>,
-    /// Time limit per attempt. A command that exceeds it is killed along with its children.
+    /// Time limit per attempt, after which a command and its children are killed.
     #[serde(default = "timeout_default")]
     pub(crate) timeout: ConfigDuration,
     /// Backoff between attempts.
     #[serde(default)]
     pub(crate) retry: Retry,
-    /// Skip an event that has been failing for this long, then count and log it. Default: retry forever,
-    /// while later events wait.
+    /// Skip and log an event that has failed for this long. Default: retry forever.
     pub(crate) give_up_after: Option<ConfigDuration>,
-    /// Environment variables for `command`, on top of the daemon's `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`,
-    /// `TMPDIR`, `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+    /// Variables for `command`, which inherits only `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`, `SSL_CERT_FILE`,
+    /// `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
     #[serde(default)]
     pub(crate) env: Variables,
-    /// More of the daemon's variables to pass to `command`, such as `TOKEN` or `AWS_*`.
+    /// More variables to inherit, such as `AWS_*`.
     #[serde(default)]
     pub(crate) pass_env: Vec<String>,
-    /// Headers for `post`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are re-read
-    /// for each request.
+    /// Headers for `post`, with values written like secrets, and reread for each request.
     #[serde(default)]
     pub(crate) headers: BTreeMap<String, Secret>,
     /// Bearer token for `post`.

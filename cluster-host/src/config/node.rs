@@ -21,16 +21,13 @@ pub(super) const FEWER_ADDRESSES_HELP: &str =
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeConfig {
-    /// Service that this node provides, such as "web". It becomes the `service` attribute and the DNS name,
-    /// and makes `connect` default to "none".
+    /// The node's service, which becomes its `service` attribute and DNS name.
     #[serde(default, deserialize_with = "service")]
     pub(crate) service: Option<String>,
     /// The application's port, announced with this machine's address.
     pub(crate) port: Option<NonZeroU16>,
-    /// Interface or subnet to take that address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet.
-    /// In a container with several networks, "*" announces all of its addresses.
-    /// Default: `$POD_IP`, then the last start's address, then the one that routes to the seeds.
-    /// Loopback and container bridges are skipped.
+    /// Interface or subnet to take the node's address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet, and
+    /// "*" announces all addresses. Default: automatic.
     pub(crate) interface: Option<String>,
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
@@ -40,18 +37,16 @@ pub(crate) struct NodeConfig {
                        it is required without `service`."
     )]
     pub(crate) name: NodeName,
-    /// Attributes to share with the other nodes.
+    /// Attributes to announce.
     #[serde(default)]
     pub(crate) attributes: BTreeMap<String, String>,
-    /// The node's addresses (`ip:port`, `host:port` or a host), preferred one first. Set this behind NAT.
-    /// Default: this machine's address, if `port` is set.
+    /// `ip:port`, `host:port` or hosts, preferred one first. Set this behind NAT. Default: this machine's address, if
+    /// `port` is set.
     #[serde(default)]
     pub(crate) addresses: Vec<String>,
-    /// The application's health check. The node is `up` only while it passes.
+    /// Health check. The node is `up` only while it passes.
     pub(crate) check: Option<CheckConfig>,
-    /// Roles that the node holds while their checks pass, such as
-    /// `roles.primary = "http://127.0.0.1:8008/primary"`. Each is a URL or a table like `check`. In DNS, a
-    /// role looks like a tag, but is never stale.
+    /// Roles that the node holds while their checks pass. Each is a URL or a table like `check`.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub(crate) roles: BTreeMap<String, CheckConfig>,

@@ -20,10 +20,9 @@ use serde::{
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Options {
-    /// When to restart a strategy that has exited.
+    /// Restart an exited strategy always ("permanent"), after a failure ("transient") or never ("temporary").
     pub(crate) restart: Restart,
-    /// Give up on the topology after this many restarts within `max_seconds`. The default `restart_delay`
-    /// stays below this limit, so restarts go on forever.
+    /// Give up after this many restarts within `max_seconds`, which the default `restart_delay` never reaches.
     pub(crate) max_restarts: u32,
     /// Window for `max_restarts`, in seconds.
     pub(crate) max_seconds: NonZeroU32,
@@ -31,18 +30,16 @@ pub(crate) struct Options {
     /// `max_restarts`.
     #[serde(deserialize_with = "positive")]
     pub(crate) restart_delay: ConfigDuration,
-    /// Where the strategy runs. Default: in the daemon for bundled plugins, and in a separate process for
-    /// third-party ones.
+    /// Where the strategy runs. Default: in the daemon for our plugins, in a process for others.
     pub(crate) isolation: IsolationConfig,
     /// Backoff between connection attempts.
     pub(crate) retry: ConnectRetry,
-    /// Connection attempts that may start per quarter second. Slow attempts don't hold up other nodes.
+    /// Connection attempts that may start per quarter second. Slow ones don't hold up others.
     pub(crate) dials_max: NonZeroUsize,
     /// Time limit for connecting or disconnecting.
     #[serde(deserialize_with = "positive")]
     pub(crate) deadline: ConfigDuration,
-    /// How often to list a connector's connections, at least 1 s. This catches connections that were lost
-    /// silently, as with `exec`.
+    /// How often to list connections, to catch silent losses. At least 1 s.
     #[serde(deserialize_with = "positive")]
     pub(crate) list_interval: ConfigDuration,
 }
@@ -76,10 +73,10 @@ pub(crate) struct Retry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ConnectRetry {
-    /// Delay after the first failure, doubling with each further one.
+    /// First delay, which then doubles.
     #[serde(deserialize_with = "positive")]
     pub(crate) first: ConfigDuration,
-    /// Longest delay. Raising it means slower healing, but fewer logs on nodes that refuse.
+    /// Longest delay. Raise it for fewer logs but slower healing.
     #[serde(deserialize_with = "positive")]
     pub(crate) cap: ConfigDuration,
 }
@@ -94,14 +91,12 @@ pub(crate) struct Prune {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 struct PruneTable {
-    /// How long a node must be missing before it is removed. Nodes that announce their departure are removed
-    /// immediately.
+    /// How long a node must be missing.
     after: ConfigDuration,
-    /// Longer wait for when the source returns no nodes at all, which is usually a fault. It's at least `after`.
+    /// The wait if the list is empty, which is usually a fault. At least `after`.
     hold: ConfigDuration,
-    /// Mark a node `leaving` as soon as a non-empty result omits it. Set this if the source drops nodes
-    /// before they stop, as Nomad does, but not for Consul. Default: up to the strategy; among ours, `true` only
-    /// for `kubernetes`.
+    /// Mark a node `leaving` once a non-empty list omits it, for sources that drop nodes before they stop. Default: the
+    /// strategy's choice, which among ours is `true` only for `kubernetes`.
     leaving: Option<bool>,
 }
 

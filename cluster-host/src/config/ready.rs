@@ -15,18 +15,15 @@ use super::problems::Problems;
 pub(crate) struct ReadyConfig {
     /// Members that must be up, including the local node.
     pub(crate) min_members: u32,
-    /// Topologies that must have answered, even with an empty list. Default: all, but a source that fails
-    /// only counts for the first ten seconds, unless it denies access. `[]` waits for none.
+    /// Topologies that must have answered. Default: all, but a failing source only counts for 10 s, unless it denies
+    /// access.
     #[schemars(with = "Option<Vec<String>>")]
     pub(crate) topologies: Option<Vec<TopologyName>>,
-    /// Stay unready at startup until the node has joined its cluster, so a wrong secret or blocked port stops
-    /// a rollout. Every topology must have answered. If one lists serving instances of this node's service,
-    /// the node must have reached one; otherwise, Kubernetes must at least list the node itself. With a fixed
-    /// list of seeds, it must also have reached the cluster, unless it's a seed itself.
+    /// Stay unready at startup until the node has reached a serving peer, so a wrong secret or blocked port stops a
+    /// rollout.
     pub(crate) require_peer: bool,
-    /// Apply these conditions only at startup, then stay ready while the local node is up. If `false`, the
-    /// daemon is unready whenever fewer than `min_members` are up, so losing one node can take all others out
-    /// of service.
+    /// Once ready, stay ready while the local node is up. Otherwise, losing one node can take all others out of
+    /// service.
     pub(crate) once: bool,
 }
 

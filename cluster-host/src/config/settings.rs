@@ -34,27 +34,23 @@ pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// Cluster name. Daemons with different names ignore each other, so give each environment its own. Required
-    /// with seeds.
+    /// Cluster name, one per environment. Daemons with different names ignore each other. Required with seeds.
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
     pub(crate) cluster: String,
-    /// Cluster secret from `cluster-host keygen`, such as { file = "/etc/cluster-host/secret" }. Enables the
-    /// failure detector, and is the default secret for it and `authenticated_gossip`. To rotate it, use a
-    /// list: the first is used for sending, and all are accepted.
+    /// Secret from `cluster-host keygen`, reread every 5 s. Enables the failure detector, and is the default for it and
+    /// `authenticated_gossip`. Of a list, the first sends and all are accepted.
     #[serde(default, deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub(crate) secret: Vec<Secret>,
     #[serde(skip)]
     pub(crate) written_secret: WrittenSecret,
-    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One running seed is enough. Short for
-    /// `seeds` in `[topologies.default]`.
+    /// Daemons to join through. Short for `seeds` in `[topologies.default]`.
     pub(crate) seeds: Option<Vec<String>>,
-    /// The node that runs next to this daemon. Without one, the daemon only watches the members.
+    /// The local node. Without one, the daemon is a watcher.
     pub(crate) node: Option<NodeConfig>,
-    /// More services on this machine. Each table `[services.NAME]` has the options of `[node]`, and is run by the daemon
-    /// with `--instance NAME`.
+    /// More services. Each `[services.NAME]` has the options of `[node]`, and runs with `--instance NAME`.
     #[serde(default, deserialize_with = "node::services")]
-    #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>")]
+    #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>", extend("default" = {}))]
     pub(crate) services: Vec<String>,
     /// The table in `[services]` that `node` comes from.
     #[serde(skip)]
@@ -73,7 +69,7 @@ pub(crate) struct Config {
     pub(crate) api: ApiConfig,
     /// The DNS interface. Enabled by this table.
     pub(crate) dns: Option<DnsConfig>,
-    /// Pins a plugin to one version. NAME is its strategy or connector. Other plugins are unaffected.
+    /// Pins the plugin that has the strategy or connector NAME.
     #[serde(default)]
     pub(crate) plugins: PluginsConfig,
     /// Readiness conditions.
@@ -85,7 +81,7 @@ pub(crate) struct Config {
     /// State that survives restarts.
     #[serde(default)]
     pub(crate) state: StateConfig,
-    /// Hooks that run a command or send a POST request for each event.
+    /// Hooks, up to 64.
     #[serde(default)]
     pub(crate) on_event: Vec<HookConfig>,
 }
@@ -94,8 +90,7 @@ pub(crate) struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ReloadConfig {
-    /// Reload when the config file or a plugin file changes. If `false`, use `cluster-host reload`, SIGHUP or
-    /// `POST /v1/reload`.
+    /// Reload when the config file or a plugin file changes.
     pub(crate) watch: bool,
 }
 
@@ -103,26 +98,23 @@ pub(crate) struct ReloadConfig {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ApiConfig {
-    /// `unix:PATH` or `ADDR:PORT`. A port is served alongside the default socket. If other machines can reach
-    /// it, you need `tls` plus `token_file` or `client_ca`. `--listen` overrides this.
+    /// `unix:PATH`, or `ADDR:PORT` alongside the default socket. `--listen` overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub(crate) listen: Option<ListenAddress>,
-    /// Extra address that serves only `/healthz`, `/ready` and `/metrics`, such as `[::]:4445` or
-    /// `unix:PATH`. It needs no token, since it reveals no node names or addresses. `--probe-listen`
-    /// overrides this.
+    /// Extra address for just `/healthz`, `/ready` and `/metrics`. `--probe-listen` overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub(crate) probe_listen: Option<ListenAddress>,
-    /// File of client tokens for a port, one per line, with `#` for comments. Only its owner and group may read it
-    /// (mode 0440). Changes apply immediately.
+    /// File of up to 8 tokens, one per line and at least 16 characters each, with `#` for comments. Mode 0440 or
+    /// stricter.
     pub(crate) token_file: Option<PathBuf>,
     /// TLS for a port.
     pub(crate) tls: Option<TlsConfig>,
-    /// Let authenticated clients use `reload`, `forget`, `drain` and `attributes` over a port.
+    /// Let authenticated clients write over a port.
     #[serde(default)]
     pub(crate) allow_writes: bool,
-    /// Accept tokens without TLS, for example behind a proxy that terminates it.
+    /// Accept tokens without TLS, as behind a service mesh.
     #[serde(default)]
     pub(crate) allow_plaintext: bool,
 }

@@ -12,12 +12,11 @@ const MACHINE_DIRECTORY: &str = "cluster-host-machine";
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct StateConfig {
-    /// Save the members and each hook's position, and restore them after a restart.
+    /// Save the members and each hook's position.
     pub(crate) enabled: bool,
-    /// Where to save the state, relative to the config file. Each daemon needs its own directory, and creates
-    /// it with mode 0700. Default: `CLUSTER-NODE` in systemd's `$STATE_DIRECTORY` or in
-    /// `~/.local/state/cluster-host`. Without `[node]`, `NODE` is `watcher-` plus a hash of the config file's
-    /// path.
+    /// This daemon's own directory, relative to the config file and created with mode 0700. Default: `CLUSTER-NODE` in
+    /// `$STATE_DIRECTORY` or `~/.local/state/cluster-host`. A watcher's `NODE` is `watcher-` plus a hash of the
+    /// config's path.
     pub(crate) directory: Option<PathBuf>,
 }
 

@@ -23,7 +23,7 @@ const GOSSIP_PORT: u16 = 45_892;
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TopologyConfig {
-    /// Name of a strategy in any plugin. You can leave it out if `seeds` is a list.
+    /// The strategy's name. Optional if `seeds` is a list.
     pub(crate) strategy: Option<String>,
     /// The strategy's options.
     #[serde(default)]
@@ -36,18 +36,14 @@ pub(crate) struct TopologyConfig {
                        a `service`, or if there is no [node]."
     )]
     pub(crate) connect: ConnectConfig,
-    /// Let the failure detector, if any, watch these nodes. A listed node without a connector is then `up`
-    /// only while it answers. Set `false` for machines without a daemon.
+    /// Let the failure detector watch these nodes. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
     pub(crate) failure_detector: bool,
-    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One entry can hold several, separated by commas or
-    /// spaces. The list stands alone, or next to a
-    /// strategy whose nodes announce themselves. `true` treats any strategy's nodes as seeds instead. Needs
-    /// `cluster`, the failure detector, and the same topology name on all daemons.
+    /// Daemons to join through; an entry can hold several, separated by commas or spaces. `true` uses the strategy's
+    /// nodes. Needs `cluster` and the failure detector.
     #[serde(default)]
     pub(crate) seeds: Seeds,
-    /// Accept only nodes whose host is an IP address in these networks, such as ["10.0.0.0/8"], and drop their
-    /// other addresses. Default: all nodes.
+    /// Accept only nodes whose host is an IP address in these networks, and drop their other addresses. Default: all.
     pub(crate) allow: Option<Vec<String>>,
     /// Restart, connection and isolation options.
     #[serde(default)]
@@ -55,8 +51,7 @@ pub(crate) struct TopologyConfig {
     /// When to remove nodes that the strategy no longer reports.
     #[serde(default)]
     pub(crate) prune: Prune,
-    /// Most nodes that the strategy may report, counted after `allow`. A longer list is refused whole. Where nodes announce
-    /// themselves, further ones are ignored.
+    /// Most nodes that the strategy may report, counted after `allow`.
     #[serde(default = "members_max_default")]
     pub(crate) members_max: NonZeroUsize,
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.

@@ -12,9 +12,9 @@ use serde::Deserialize;
 pub struct TlsConfig {
     /// Certificate file, including any intermediates.
     pub certificate: PathBuf,
-    /// Unencrypted private key file. Only its owner and group may read it (mode 0440).
+    /// Unencrypted private key file, with mode 0440 or stricter.
     pub key: PathBuf,
-    /// CA file that client certificates must chain to (mTLS). Without it, clients need a token.
+    /// CA file for client certificates (mTLS).
     #[serde(default)]
     pub client_ca: Option<PathBuf>,
 }

@@ -45,8 +45,7 @@ pub enum IsolationConfig {
 pub struct ProcessConfig {
     /// Extra environment variables.
     pub env: Variables,
-    /// User to run as: a name, `UID` or `UID:GID`. The daemon must be root. The process then inherits only the
-    /// standard variables that a hook gets.
+    /// A name, `UID` or `UID:GID`, if the daemon is root. The process then inherits only what a hook does.
     pub user: Option<String>,
     /// Memory limit in MiB. Needs Linux.
     #[serde(deserialize_with = "memory_limit::<CAN_LIMIT_MEMORY, _>")]

@@ -30,22 +30,19 @@ pub struct Exec {
 }
 
 parser_options! {
-    /// Periodically runs a command that prints the nodes, as JSON or one name per line. If it fails, or its
-    /// output is empty or invalid, the known nodes are kept and the topology is degraded, with the last line
-    /// of standard error in the reason. Print `[]` if there are no nodes.
+    /// Runs a command that prints the nodes, as JSON or one per line. Empty output is a failure, so print `[]` for
+    /// none.
     #[non_exhaustive]
     pub struct ExecConfig {
-        /// Program and arguments, such as `["consul-members", "--format", "json"]`. There is no shell, so for
-        /// pipes use `["bash", "-euo", "pipefail", "-c", "…"]`.
+        /// Program and arguments, without a shell. For pipes, use `["bash", "-euo", "pipefail", "-c", "…"]`.
         pub command: Vec<String>,
-        /// Delay between runs, ±10 %. After a failure, retries start at 500 ms and back off.
+        /// Delay between runs, ±10 %. Retries back off from 500 ms.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Time limit per run, after which the command and its children are killed.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Environment variables, besides common ones such as PATH, HOME, LANG, TZ and TMPDIR. Each value is
-        /// a string, `{ file = PATH }`, or `{ env = NAME }` to pass on one of the daemon's.
+        /// Variables besides those that a hook inherits, with values written like secrets.
         #[serde(default)]
         pub env: BTreeMap<String, Secret>,
         /// Maximum output size in bytes.

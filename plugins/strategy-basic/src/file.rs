@@ -41,15 +41,13 @@ const FILE_BYTES_LIMIT_MAX: u64 = 1 << 30;
 pub struct File;
 
 parser_options! {
-    /// Watches a file that lists the nodes, as JSON or one name per line. Changes apply immediately. If the
-    /// file is missing or invalid, the known nodes are kept and the topology is degraded. To update it, write
-    /// a new file and rename it into place, so it is never read half-written.
+    /// Watches a file that lists the nodes, as JSON or one per line. Replace it by renaming, so it's never read
+    /// half-written.
     #[non_exhaustive]
     pub struct FileConfig {
-        /// Absolute path, such as "/etc/cluster/nodes". Symlinks are followed and watched, as in a mounted
-        /// `ConfigMap`.
+        /// Absolute path. Symlinks are followed and watched.
         pub path: PathBuf,
-        /// How often to check the file anyway, since network file systems don't report remote changes.
+        /// How often to check anyway, for network file systems.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Maximum file size in bytes.

@@ -47,48 +47,38 @@ pub struct Http {
 }
 
 parser_options! {
-    /// Polls an HTTP API that returns JSON or one name per line. If a request fails or can't be parsed, the
-    /// known nodes are kept and the topology is degraded. If a later page fails, no node is removed. An
-    /// invalid item doesn't affect the others.
+    /// Polls an HTTP API that returns JSON or one name per line.
     #[non_exhaustive]
     pub struct HttpConfig {
-        /// URL to poll, such as `http://127.0.0.1:8500/v1/catalog/service/shop`. Credentials go in `headers`
-        /// or `bearer`, not here.
+        /// URL to poll, without credentials.
         pub url: Url,
-        /// Unix socket to use instead of the host in `url`, such as `"${NOMAD_SECRETS_DIR}/api.sock"`.
+        /// Unix socket to use instead of the host in `url`.
         pub unix_socket: Option<PathBuf>,
-        /// How to find the next page: "link" for the `link` header, a JSON pointer to its URL such as
-        /// "/links/next", or a token to put in the query, from the body with
-        /// `{ pointer = "/meta/next_page", query = "page" }` or from a header with
-        /// `{ header = "X-Nomad-NextToken", query = "next_token" }`. Default: a single page.
+        /// The next page: "link" for that header, a JSON pointer to its URL, or a token for the query, as in `{ pointer
+        /// = "/meta/next_page", query = "page" }` or `{ header = "X-Nomad-NextToken", query = "next_token" }`.
         pub next: Option<NextPage>,
-        /// Enables blocking queries with this header: "X-Consul-Index" or "X-Nomad-Index". The server holds
-        /// each response until the list changes, for up to `interval`, which is added to `timeout`. Can't be
-        /// combined with `next`.
+        /// "X-Consul-Index" or "X-Nomad-Index", for blocking queries. The server holds each for up to `interval`, which
+        /// is added to `timeout`. Excludes `next`.
         pub index_header: Option<String>,
-        /// Delay between polls, ±10 %. After a failure, retries start at 500 ms and back off. After a throttled
-        /// request, they wait this long, or for `Retry-After` if that's longer.
+        /// Delay between polls, ±10 %. Retries back off from 500 ms.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Time limit per attempt, from the DNS lookup to a page's last byte.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Immediate retries per page after a connection error, a timeout, a temporary status such as 502 or 503, or a
-        /// truncated response, unless the request was throttled. At most 10.
+        /// Immediate retries per page, at most 10, after a connection error, timeout, temporary status or truncated
+        /// response, unless throttled.
         #[serde(default = "default_retries")]
         pub retries: u32,
         /// Maximum page size in bytes.
         #[serde(default = "default_body_bytes_max")]
         pub body_bytes_max: u64,
-        /// HTTP headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, and is never printed.
-        /// Files are re-read for each request.
+        /// Headers, with values written like secrets.
         #[serde(default)]
         pub headers: BTreeMap<String, Secret>,
-        /// Token to send as `authorization: Bearer TOKEN`.
+        /// Bearer token.
         pub bearer: Option<Secret>,
-        /// Gets an expiring bearer token from a `url` or `command`, as plain text or as JSON with
-        /// `access_token` and `expires_in`. It is renewed halfway through its lifetime and after a 401. If
-        /// renewal fails, the old one is used until it expires. Can't be combined with `bearer`.
+        /// An expiring bearer token, as plain text or JSON with `access_token` and `expires_in`. Excludes `bearer`.
         #[serde(default, deserialize_with = "TokenConfig::deserialize_option")]
         pub token: Option<TokenConfig>,
         /// PEM file of CA certificates. Default: the system's.

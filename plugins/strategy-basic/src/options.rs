@@ -25,25 +25,20 @@ macro_rules! parser_options {
         #[serde(deny_unknown_fields)]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// JSONPath (RFC 9535) that selects the items, such as `"$.servers[*]"` or
-            /// `"$.servers[?@.role == 'web']"`. Default: the top-level list, or the one under "nodes".
+            /// JSONPath of the items, such as `"$.servers[*]"`. Default: the top-level list, or "nodes".
             pub select: Option<crate::parser::Selection>,
-            /// Node name built from an item's fields, such as `"app@{Node.Address}"` or `"app@{ips[0]}"`. A
-            /// field is a JSONPath with an optional `$.`, and its first non-empty value is used. `{value}` is
-            /// a plain string or line. Default: the string or line itself, or an object's "name".
+            /// Node name made of fields, such as `"app@{ips[0]}"`. `{value}` is a plain string or line. Default: that,
+            /// or an object's "name".
             pub name_template: Option<crate::parser::FieldTemplate>,
-            /// Fields that hold an address or a list of them, such as `["ServiceAddress"]`. If an item has
-            /// none, connectors use the host in its name. Default: "addresses" and "address".
+            /// Fields that hold addresses. Without any, connectors use the name's host. Default: "addresses" and
+            /// "address".
             pub addresses: Option<Vec<crate::parser::Field>>,
-            /// Port number, or the field that holds it. It applies to every address, or to the host in the
-            /// name, and replaces any existing port.
+            /// Port, or its field. It replaces the port of every address, or applies to the name's host.
             pub port: Option<crate::parser::Port>,
-            /// Attributes and the fields they come from, such as `{ zone = "Meta.zone" }`. Missing fields are
-            /// skipped, and lists are joined with commas. Default: the "attributes" key.
+            /// Attributes and their fields, such as `{ zone = "Meta.zone" }`. Missing fields are skipped, and lists
+            /// joined with commas. Default: the "attributes" key.
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
-            /// Field values that make a node ready, such as `{ status = "running" }` or
-            /// `{ "Checks[*].Status" = ["passing", "warning"] }`. Every selected value must match. An unready
-            /// node stays a member and stays connected, but isn't reconnected. Default: ready unless its
+            /// Values that every selected field must have, such as `{ status = "running" }`. Default: ready unless its
             /// "ready" key is false.
             pub ready: Option<std::collections::BTreeMap<crate::parser::Field, crate::parser::ReadyValues>>,
         }

@@ -28,27 +28,24 @@ macro_rules! dns_options {
         #[serde(deny_unknown_fields)]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// Delay between lookups, ±10 %, at least "100ms". A longer TTL extends it, up to `max_ttl`.
-            /// After a failure, retries start at 500 ms and back off to this interval.
+            /// Delay between lookups, ±10 %, at least "100ms", or a longer TTL. Retries back off from 500 ms to this.
             #[serde(default = "crate::options::default_polling_interval")]
             pub polling_interval: cluster_sdk::ConfigDuration,
-            /// Longest that a TTL may delay the next lookup, unless `polling_interval` is longer. 0 ignores
-            /// TTLs, as libcluster does.
+            /// Longest that a TTL may delay a lookup, unless `polling_interval` is longer. 0 ignores TTLs, as
+            /// libcluster does.
             #[serde(default = "crate::options::default_max_ttl")]
             pub max_ttl: cluster_sdk::ConfigDuration,
-            /// Name servers to try in turn, such as `["10.0.0.10", "10.0.0.10:5353", "[fd00::10]:53"]`. If
-            /// set, all names are absolute and `resolv_conf` isn't read. Not in libcluster.
+            /// Servers to try in turn, such as `10.0.0.10` or `[fd00::10]:53`. Names are then absolute, and
+            /// `resolv_conf` isn't read.
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
-            /// File with the name servers and search list, re-read before each lookup. As in libcluster, a
-            /// name with a dot is first tried as written. For a custom port, write
-            /// `nameserver [127.0.0.1]:5353`. /etc/hosts is not used. Default: "/etc/resolv.conf",
-            /// or on Windows, the settings of the network adapters.
+            /// File with the resolver's settings, reread before each lookup. Default: "/etc/resolv.conf", or on
+            /// Windows, the adapters' settings.
             pub resolv_conf: Option<std::path::PathBuf>,
-            /// Time limit per query and server. Default: from `resolv_conf`, or "2s" as in libcluster.
+            /// Time limit per query and server. Default: from `resolv_conf`, or "2s".
             pub timeout: Option<cluster_sdk::ConfigDuration>,
-            /// Tries per unresponsive server, 1 to 10. Default: from `resolv_conf`, or 3 as in libcluster.
+            /// Tries per silent server, 1 to 10. Default: from `resolv_conf`, or 3.
             pub attempts: Option<std::num::NonZeroU32>,
-            /// Not supported, because libcluster takes a function here. Use `nameservers` or `resolv_conf`.
+            /// libcluster's function isn't supported. Use `nameservers` or `resolv_conf`.
             pub resolver: Option<cluster_sdk::serde_json::Value>,
         }
 

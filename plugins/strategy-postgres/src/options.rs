@@ -13,40 +13,33 @@ use crate::{peers::SharedPeers, table::TableName};
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Nodes find each other through a PostgreSQL table. If the database fails, the members stay as they are.
+/// Nodes find each other through a PostgreSQL table.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PostgresConfig {
-    /// Connection string in `psql` or Ecto syntax, such as `"postgres://app@db.internal/app"` or
-    /// `{ env = "DATABASE_URL" }`. `PG*` variables fill in missing parameters. With several hosts, the first
-    /// writable one is used.
+    /// Connection string, in `psql` or Ecto syntax.
     pub url: Secret,
-    /// Password. A file is re-read for each connection. Default: the one in `url`, `PGPASSWORD` or
-    /// `~/.pgpass`.
+    /// Password, reread for each connection. Default: the one in `url`, `PGPASSWORD` or `~/.pgpass`.
     pub password: Option<Secret>,
-    /// TLS mode, as in `psql`. Only "verify-full" checks the server's name. It can't be weaker than the mode
-    /// in `url`. Default: that mode or `PGSSLMODE`, or else "verify-ca" with `ca_file` and "prefer" without.
+    /// TLS mode, as in `psql`, and no weaker than in `url`. Default: that mode or `PGSSLMODE`, or else "verify-ca" with
+    /// `ca_file` and "prefer" without.
     pub sslmode: Option<SslMode>,
-    /// PEM file of CA certificates. With it, the server is verified, unless `sslmode` says otherwise. Default:
-    /// `sslrootcert` as in `psql`, or the system's for "verify-full".
+    /// PEM file of CA certificates. Default: `sslrootcert`, or the system's for "verify-full".
     pub ca_file: Option<PathBuf>,
-    /// PEM client certificate, with intermediates. Default: `sslcert` as in `psql`.
+    /// PEM client certificate, with intermediates. Default: `sslcert`.
     pub client_cert: Option<PathBuf>,
-    /// PEM private key for `client_cert`. Default: `sslkey` as in `psql`.
+    /// PEM private key for `client_cert`. Default: `sslkey`.
     pub client_key: Option<PathBuf>,
-    /// `TABLE` or `SCHEMA.TABLE`, created if missing. Default: `"cluster_nodes"` in the `public` schema.
+    /// `TABLE` or `SCHEMA.TABLE`, created if missing. Default: `public.cluster_nodes`.
     #[serde(default)]
     pub table: TableName,
-    /// Cluster name in the table. Only nodes with the same one find each other. Default: the daemon's
-    /// `cluster`.
+    /// Cluster name in the table. Default: the daemon's `cluster`.
     pub cluster: Option<String>,
-    /// How often a node renews its entry. A killed node is down within six intervals plus 5 s. Use the same
-    /// value on all nodes.
+    /// How often a node renews its row, the same on all nodes. A killed node is down after about six intervals.
     #[serde(default = "heartbeat_interval")]
     pub heartbeat_interval: ConfigDuration,
-    /// Interoperate with `libcluster_postgres` nodes on this channel. Its default there is the Erlang cookie,
-    /// with `_` for anything but letters and digits, so treat it as a secret.
+    /// The channel of `libcluster_postgres` nodes, which is a secret.
     pub channel_name: Option<Secret>,
     /// Not an option. It's here because the config is all that a topology's connections have in common.
     #[serde(skip)]

@@ -13,17 +13,14 @@ use super::{ignored_timeout::IgnoredTimeout, name_type};
 #[derive(Debug)]
 pub struct Epmd;
 
-/// A fixed list of nodes. Each is connected as soon as it's running, and again after a lost connection,
-/// whereas libcluster connects only once.
+/// A fixed list of nodes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EpmdConfig {
-    /// At least one node name, such as `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list everywhere; it may
-    /// include the local node. Names must match how the nodes were started, and be all short or all long.
-    /// libcluster accepts an empty list.
+    /// At least one node name, exactly as started, and all short or all long. It may include the local node.
     pub hosts: Vec<String>,
-    /// Ignored. Accepted for compatibility with libcluster, where it is the time between connection attempts.
+    /// libcluster's option, which is ignored.
     #[serde(default)]
     pub timeout: Option<IgnoredTimeout>,
 }

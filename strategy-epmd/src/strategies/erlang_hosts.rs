@@ -27,23 +27,20 @@ pub struct ErlangHosts {
     lister: NodeLister,
 }
 
-/// Finds the nodes registered with epmd on each host in `.hosts.erlang`, the file behind `net_adm:world/0`.
-/// It has one host per line, with quotes and a final dot: `'db1.example'.` Unlike libcluster, the strategy
-/// rereads it every round. A host that doesn't answer keeps its nodes. Hidden nodes and shells are ignored,
-/// as with `local_epmd`.
+/// Like `local_epmd`, for each host in `.hosts.erlang`, written as `'db1.example'.` The file is reread every round, and
+/// a silent host keeps its nodes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ErlangHostsConfig {
-    /// Path of the file. Default, as in libcluster: the first `.hosts.erlang` in the current directory,
-    /// `$HOME`, or OTP's root (`$ROOTDIR`, or found through `erl` in `$PATH`). Without a file, the topology
-    /// is degraded. Not in libcluster.
+    /// The file's path. Default: the first `.hosts.erlang` in the current directory, `$HOME` or OTP's root (`$ROOTDIR`,
+    /// or through `erl`). Without one, the topology is degraded.
     pub file: Option<PathBuf>,
-    /// Time between rounds, ±10 %, at least "100ms". Replaces libcluster's `timeout`.
+    /// Time between rounds, ±10 %, at least "100ms".
     pub polling_interval: ConfigDuration,
-    /// epmd's port on every host. Default: `$ERL_EPMD_PORT`, or else 4369. Not in libcluster.
+    /// epmd's port. Default: `$ERL_EPMD_PORT`, or 4369.
     pub epmd_port: Option<NonZeroU16>,
-    /// Ignored. Accepted for compatibility with libcluster; use `polling_interval` instead.
+    /// libcluster's option, which is ignored.
     pub timeout: Option<IgnoredTimeout>,
 }
 

@@ -21,21 +21,17 @@ pub struct LocalEpmd {
     lister: NodeLister,
 }
 
-/// Finds the nodes registered with this machine's epmd. libcluster asks only once, and fails if epmd isn't
-/// running. Hidden nodes are ignored, and so are releases' remote shells and maintenance scripts, even
-/// visible ones: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` and
-/// `app_maint_1234`.
+/// Finds the nodes in this machine's epmd, except hidden ones and releases' shells and scripts: `rem-1a2b-app`,
+/// `rpc-1a2b-app`, `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` and `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LocalEpmdConfig {
-    /// Time between rounds, ±10 %, at least "100ms". While epmd is down, it backs off to 30 s and the known
-    /// nodes are kept. Not in libcluster.
+    /// Time between rounds, ±10 %, at least "100ms". Failures back off to 30 s.
     pub polling_interval: ConfigDuration,
-    /// epmd's port. Default: `$ERL_EPMD_PORT`, or else 4369. Not in libcluster.
+    /// epmd's port. Default: `$ERL_EPMD_PORT`, or 4369.
     pub epmd_port: Option<NonZeroU16>,
-    /// The part of the node names after the `@`, which epmd doesn't store. It must be the same for all nodes
-    /// on the machine. Default: the local node's, as in libcluster. Required if that has no name.
+    /// All nodes' part after the `@`, which epmd doesn't store. Default: the local node's, so a watcher needs it.
     pub host: Option<String>,
 }
 

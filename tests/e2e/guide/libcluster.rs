@@ -59,19 +59,11 @@ fn options(section: &str) -> BTreeSet<&str> {
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 
-/// Returns the options of a strategy. The reference lists the options of similar strategies only once.
-fn reference_options<'a>(reference: &'a str, strategy: &str) -> BTreeSet<&'a str> {
-    let text = section(reference, &format!("`{strategy}`"));
-    match text.split_once("They are listed under [`").and_then(|(_, rest)| rest.split('`').next()) {
-        Some(other) => options(section(reference, &format!("`{other}`"))),
-        None => options(text),
-    }
-}
-
 #[test]
 fn the_migration_guide_lists_every_option() {
-    let read = |name: &str| fs::read_to_string(repository().join("docs").join(name)).unwrap();
-    let (page, reference) = (read("guides/from-libcluster.md"), read("reference/configuration.md"));
+    let read = |name: &str| fs::read_to_string(repository().join(name)).unwrap();
+    let page = read("docs/guides/from-libcluster.md");
+    let reference = read("cluster-host/src/cli/options/options.txt");
     for (module, theirs) in LIBCLUSTER {
         let heading = page
             .lines()
@@ -79,7 +71,7 @@ fn the_migration_guide_lists_every_option() {
             .unwrap_or_else(|| panic!("{module} is missing"));
         let strategy = heading.trim_end_matches('`');
         let listed = options(section(&page, &format!("Cluster.Strategy.{module}: `{strategy}`")));
-        let ours = reference_options(&reference, strategy);
+        let ours = options(section(&reference, &format!("`{strategy}`")));
         for option in *theirs {
             assert!(listed.contains(option), "{module}: {option} is missing");
         }

@@ -1,6 +1,6 @@
 //! Generates `docs/reference/configuration.md` from the doc comments of the options, and checks that it is up to date.
 
-use std::io::Write;
+use std::fmt::Write as _;
 
 use anyhow::Result;
 use cluster_loader::{PluginRegistry, connectors, open_plugin};
@@ -12,14 +12,14 @@ use super::{NESTING_MAX, OptionRow, OptionTable, only_table, rows};
 use crate::{
     config::{Config, IsolationConfig},
     reload::RESTART_KEYS,
+    text::joined,
 };
 
 const HEAD: &str = r#"# Configuration
 
 <!-- Generated. Change the options' doc comments, then run `make reference`. -->
 
-`cluster-host` reads one TOML file. To find mistakes before you start it, run `cluster-host check --config FILE`, which points to their lines.
-Some errors only show up once you have fixed the ones before them.
+`cluster-host` reads one TOML file, which `cluster-host check --config FILE` validates. One error can hide others, so rerun it after a fix.
 
 ## Example
 
@@ -34,40 +34,46 @@ attributes = { zone = "eu-1", role = "api" }       # sent to the other nodes
 [topologies.office]
 strategy = "gossip"                                # how nodes are discovered
 config = { secret = { file = "/run/secrets/gossip" } }
-connect = { tcp = { port = 9000 } }                # default: "erlang"
+connect = { tcp = { port = 9000 } }                # default for this node: "erlang"
 opts = { restart = "permanent", max_restarts = 3, max_seconds = 5 }      # when to restart a failed strategy
 prune = { after = "10s", hold = "5m" }    # when to remove missing nodes, or "never"
 members_max = 100000
 ```
 
-A topology needs only a `strategy` or a list of `seeds`. `connect` selects the connector:
-
-| `connect =` | A connection is |
-|---|---|
-| `"erlang"` (default for a `[node]` without `service`) | an Erlang distribution connection of the BEAM node next to the daemon. See [Erlang](../guides/erlang.md) |
-| `{ tcp = { port = 9000 } }` | a port of your service that accepts TCP connections |
-| `{ exec = { connect = […], disconnect = […], list = […] } }` | made by your commands |
-| `"none"` (default with `service`) | not made: a node is up while it answers the failure detector or sends heartbeats. Without the detector, being listed is enough |
+A topology needs only a `strategy` or a list of `seeds`.
 
 ## Values
 
 - Unknown keys are errors.
-- `${VAR}` and `${VAR:-default}` in a string are replaced by the environment variable. Write `$$` for one `$`.
-- A duration is `"500ms"`, `"30s"`, `"1m30s"`, `"2h"`, or a number of milliseconds, as in libcluster.
-- A secret is a string, `{ file = "/run/secrets/token" }` or `{ env = "TOKEN" }`. It loses a byte order mark and [surrounding white space](../operations/security.md#how-secrets-are-read), and is never printed.
-- `opts.deadline = "5s"` in the tables below means `opts = { deadline = "5s" }`. A separate table works too.
-- [Reloading the configuration](../operations/reload.md) describes what each change does while the daemon runs.
+- Strings expand `${VAR}` and `${VAR:-default}`. Write `$$` for `$`.
+- A duration is `"500ms"`, `"1m30s"`, `"2h"`, or a number of milliseconds.
+- A [secret](../operations/security.md#how-secrets-are-read) is a string, `{ file = PATH }`, `{ env = NAME }` or `{ exact = SECRET }`.
+- Changes apply on [reload](../operations/restarts.md#reload), unless marked *(restart)*. `node.service` and `node.interface` only need one if they rename the node.
 
 For a third-party plugin's options, run `cluster-host strategies NAME`.
 "#;
 
+/// The heading and introduction of each kind of offer.
+const KINDS: [(ExportKind, &str, &str); 2] = [
+    (ExportKind::Strategy, "Strategies", "Set `strategy = \"NAME\"`, and the options in `config`."),
+    (
+        ExportKind::Connector,
+        "Connectors",
+        "Set `connect = \"NAME\"` or `connect = { NAME = { … } }`. Each also accepts `isolation`, as in `opts`.",
+    ),
+];
+const RESTART_MARK: &str = " *(restart)*";
+/// The type of a secret, which the page abbreviates.
+const SECRET: &str = "string | { exact } | { file } | { env }";
+
 /// If this test fails, run `make reference`.
 #[test]
 fn the_reference_is_up_to_date() {
-    let mut page = Vec::new();
-    write_reference(&mut page).unwrap();
-    let page = String::from_utf8(page).unwrap();
+    let (sections, offers) = (sections(schemars::schema_for!(Config).as_value()), offers().unwrap());
+
+    let page = page(&sections, &offers).unwrap();
     expect_file!["../../../../docs/reference/configuration.md"].assert_eq(&page);
+    expect_file!["options.txt"].assert_eq(&list(&sections, &offers).unwrap());
 
     // The comparison would also pass if the generator left out a section.
     for key in ["`[topologies.NAME]`", "`opts.retry.first`", "`prune.after`", "### `gossip`", "### `tcp`"] {
@@ -75,7 +81,103 @@ fn the_reference_is_up_to_date() {
     }
 }
 
-fn write_reference(out: &mut dyn Write) -> Result<()> {
+fn page(sections: &[Section], offers: &[Offer]) -> Result<String> {
+    let mut out = HEAD.to_owned();
+    for Section { key, heading, description, options } in sections {
+        let is_all_restart = needs_restart("", key);
+        writeln!(out, "\n## {heading}\n")?;
+        if !description.is_empty() {
+            writeln!(out, "{description}{}\n", if is_all_restart { RESTART_MARK } else { "" })?;
+        }
+        out += &markdown(&options.0, |option| !is_all_restart && needs_restart(key, option));
+    }
+
+    for (kind, heading, note) in KINDS {
+        writeln!(out, "\n## {heading}\n\n{note}")?;
+        let offers: Vec<_> = offers.iter().filter(|offer| offer.kind == kind).collect();
+        for (index, offer) in offers.iter().enumerate() {
+            write_offer(offer, &offers[..index], &mut out)?;
+        }
+    }
+    Ok(out)
+}
+
+/// Prints a strategy or connector. Options that an earlier one of the same plugin has too are only named.
+fn write_offer(offer: &Offer, earlier: &[&Offer], out: &mut String) -> Result<()> {
+    write!(out, "\n### `{}`\n\n{} {}", offer.name, offer.origin, offer.description)?;
+
+    let mut own: Vec<_> = offer.options.0.iter().collect();
+    for other in earlier.iter().filter(|other| other.origin == offer.origin) {
+        let link = format!("[`{0}`](#{0})", other.name);
+        if other.options.0 == offer.options.0 {
+            return Ok(writeln!(out, " It has the options of {link}.")?);
+        }
+        let shared: Vec<_> = own.extract_if(.., |row| other.options.0.contains(row)).collect();
+        if !shared.is_empty() {
+            let names = joined(shared.iter().map(|row| format!("`{}`", row.name)), ", ");
+            write!(out, " It shares {names} with {link}.")?;
+        }
+    }
+    Ok(write!(out, "\n\n{}", markdown(own, |_| false))?)
+}
+
+fn markdown<'a>(
+    rows: impl IntoIterator<Item = &'a OptionRow>,
+    needs_restart: impl Fn(&str) -> bool,
+) -> String {
+    let mut lines = "| option | type | default | |\n|---|---|---|---|\n".to_owned();
+    for row in rows {
+        let cells = cells(row, &row.type_name.replace(SECRET, "secret"));
+        let mark = if needs_restart(&row.name) { RESTART_MARK } else { "" };
+        lines.extend([format!("{cells} {}{mark} |\n", escaped(&row.description))]);
+    }
+    lines
+}
+
+/// Returns every option with its full type and its default, for the tests that compare them with a release or with
+/// libcluster.
+fn list(sections: &[Section], offers: &[Offer]) -> Result<String> {
+    let mut out = String::new();
+    let lines = |options: &OptionTable| -> String {
+        options.0.iter().map(|row| cells(row, &row.type_name) + "\n").collect()
+    };
+    for section in sections {
+        write!(out, "## {}\n{}", section.heading, lines(&section.options))?;
+    }
+    for (kind, heading, _) in KINDS {
+        writeln!(out, "## {heading}")?;
+        for offer in offers.iter().filter(|offer| offer.kind == kind) {
+            write!(out, "### `{}`\n{}", offer.name, lines(&offer.options))?;
+        }
+    }
+    Ok(out)
+}
+
+/// Returns the table cells with an option's name, type and default.
+fn cells(row: &OptionRow, type_name: &str) -> String {
+    let default = match row.default.as_str() {
+        "required" | "-" => row.default.clone(),
+        value => format!("`{}`", escaped(value)),
+    };
+    format!("| `{}` | {} | {default} |", row.name, escaped(type_name))
+}
+
+fn escaped(cell: &str) -> String {
+    cell.replace('|', "\\|")
+}
+
+/// A strategy or a connector.
+struct Offer {
+    kind: ExportKind,
+    name: String,
+    /// A sentence that says which plugin has it.
+    origin: String,
+    description: String,
+    options: OptionTable,
+}
+
+/// Returns our strategies and connectors, by name.
+fn offers() -> Result<Vec<Offer>> {
     let plugins = [
         connectors::plugin(),
         strategy_basic::plugin(),
@@ -87,75 +189,40 @@ fn write_reference(out: &mut dyn Write) -> Result<()> {
     ];
     let registry = plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin)?;
 
-    write!(out, "{HEAD}")?;
-    for section in sections(schemars::schema_for!(Config).as_value()) {
-        let applied = |option: &str| applied(&section.key, option);
-        match section.heading.as_str() {
-            "" => write!(out, "\n## Top-level options\n\n")?,
-            heading => write!(out, "\n## `{heading}`\n\n")?,
-        }
-        if !section.description.is_empty() {
-            write!(out, "{}\n\n", section.description)?;
-        }
-        write!(out, "{}", section.options.markdown(Some(&applied)))?;
-    }
-    for (kind, heading, note) in [
-        (ExportKind::Strategy, "Strategies", "Set `strategy = \"NAME\"`, and the options in `config`."),
-        (
-            ExportKind::Connector,
-            "Connectors",
-            "Set `connect = { NAME = { … } }` with the options, or `connect = \"NAME\"` to use the defaults. The table of \
-             each connector also accepts `isolation`, as in `opts`.",
-        ),
-    ] {
-        write!(out, "\n## {heading}\n\n{note}\n")?;
-        offers(&registry, kind, out)?;
-    }
-    Ok(())
-}
-
-/// Prints the options of each strategy, or of each connector.
-fn offers(registry: &PluginRegistry, kind: ExportKind, out: &mut dyn Write) -> Result<()> {
-    let mut described = Vec::new();
+    let mut offers = Vec::new();
     for source in registry.sources() {
-        let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin)?;
-        let offers = plugin.describe()?;
-        let offers = offers
-            .into_iter()
-            .filter(|offer| offer.kind == kind && registry.provides(source, kind, &offer.name));
-        described.extend(offers.map(|offer| (source, offer)));
-    }
-    described.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
-    for (index, (source, offer)) in described.iter().enumerate() {
-        let plugin = match source.manifest().name.as_str() {
+        let origin = match source.manifest().name.as_str() {
             "cluster-loader" => "Built in.".to_owned(),
             name => format!("Plugin `{name}`."),
         };
-        write!(out, "\n### `{}`\n\n{plugin}", offer.name)?;
-        if !offer.description.is_empty() {
-            write!(out, " {}", offer.description)?;
-        }
-        match described.iter().take(index).find(|(_, other)| other.schema == offer.schema) {
-            Some((_, other)) => writeln!(out, " They are listed under [`{0}`](#{0}).", other.name)?,
-            None => write!(out, "\n\n{}", OptionTable::new(&offer.schema).markdown(None))?,
+        let described = open_plugin(&registry, source, &IsolationConfig::ByPlugin)?.describe()?;
+        for offer in described.into_iter().filter(|offer| registry.provides(source, offer.kind, &offer.name))
+        {
+            offers.push(Offer {
+                kind: offer.kind,
+                options: OptionTable::new(&offer.schema),
+                name: offer.name,
+                origin: origin.clone(),
+                description: offer.description,
+            });
         }
     }
-    Ok(())
+    offers.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(offers)
 }
 
-/// Returns when a change of an option takes effect.
-fn applied(section: &str, option: &str) -> &'static str {
+fn needs_restart(section: &str, option: &str) -> bool {
     let path = if section.is_empty() { option.to_owned() } else { format!("{section}.{option}") };
     let is_in =
         |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    if RESTART_KEYS.iter().any(|(key, _)| is_in(key)) { "restart" } else { "reload" }
+    RESTART_KEYS.iter().any(|(key, _)| is_in(key))
 }
 
 /// One table of a configuration, or the options outside of all tables.
 struct Section {
     /// Name of the table, or an empty string.
     key: String,
-    /// Heading as in the file: `[node]`, `[topologies.NAME]`, `[[on_event]]`.
+    /// The heading, such as `[node]`, `[topologies.NAME]`, `[[on_event]]`.
     heading: String,
     description: String,
     options: OptionTable,
@@ -168,9 +235,9 @@ fn sections(schema: &Value) -> Vec<Section> {
     for (key, option) in root.properties() {
         let (table, heading) =
             match (option.child("additionalProperties").and_then(only_table), only_table(option)) {
-                (Some((table, "")), _) => (table, format!("[{key}.NAME]")),
-                (_, Some((table, ""))) => (table, format!("[{key}]")),
-                (_, Some((table, _))) => (table, format!("[[{key}]]")),
+                (Some((table, "")), _) => (table, format!("`[{key}.NAME]`")),
+                (_, Some((table, ""))) => (table, format!("`[{key}]`")),
+                (_, Some((table, _))) => (table, format!("`[[{key}]]`")),
                 (_, None) => {
                     top.extend(rows(root, key, option, NESTING_MAX));
                     continue;
@@ -186,41 +253,20 @@ fn sections(schema: &Value) -> Vec<Section> {
         });
     }
     let options = OptionTable(top);
-    let top = Section { key: String::new(), heading: String::new(), description: String::new(), options };
+    let top = Section {
+        key: String::new(),
+        heading: "Top-level options".to_owned(),
+        description: String::new(),
+        options,
+    };
     std::iter::once(top).chain(sections).collect()
-}
-
-impl OptionTable {
-    /// Returns the table as Markdown. `applied` returns when a change of an option takes effect.
-    fn markdown(&self, applied: Option<&dyn Fn(&str) -> &'static str>) -> String {
-        if self.0.is_empty() {
-            return "No options.\n".to_owned();
-        }
-        let mut lines = match applied {
-            Some(_) => "| option | type | default | changes on | |\n|---|---|---|---|---|\n".to_owned(),
-            None => "| option | type | default | |\n|---|---|---|---|\n".to_owned(),
-        };
-        let cell = |text: &str| text.replace('|', "\\|");
-        let code = |text: &str| format!("`{}`", cell(text));
-        for OptionRow { name, type_name, default, description } in &self.0 {
-            let default = match default.as_str() {
-                "required" | "-" => default.clone(),
-                value => code(value),
-            };
-            let applied = applied.map_or_else(String::new, |applied| format!(" {} |", applied(name)));
-            let (name, type_name) = (code(name), cell(type_name));
-            lines
-                .extend([format!("| {name} | {type_name} | {default} |{applied} {} |\n", cell(description))]);
-        }
-        lines
-    }
 }
 
 #[test]
 fn finds_options_that_need_a_restart() {
-    assert_eq!(applied("", "cluster"), "restart");
-    assert_eq!(applied("api", "listen"), "restart");
-    assert_eq!(applied("node", "name"), "restart");
-    assert_eq!(applied("node", "attributes"), "reload");
-    assert_eq!(applied("topologies", "opts.deadline"), "reload");
+    assert!(needs_restart("", "cluster"));
+    assert!(needs_restart("api", "listen"));
+    assert!(needs_restart("node", "name"));
+    assert!(!needs_restart("node", "attributes"));
+    assert!(!needs_restart("topologies", "opts.deadline"));
 }

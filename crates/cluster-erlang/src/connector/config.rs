@@ -19,23 +19,20 @@ use crate::{
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ErlangConfig {
-    /// File with the cluster's cookie, reread for each connection. A trailing newline is ignored. Default
-    /// `$HOME/.erlang.cookie`.
+    /// File with the cookie, reread for each connection. Default: `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
-    /// Environment variable with the cookie, such as `RELEASE_COOKIE`. Replaces `cookie_file`.
+    /// Variable with the cookie. Replaces `cookie_file`.
     pub cookie_env: Option<String>,
-    /// epmd's port on every machine. Default: `$ERL_EPMD_PORT`, or else 4369.
+    /// epmd's port. Default: `$ERL_EPMD_PORT`, or 4369.
     #[serde(deserialize_with = "port")]
     pub epmd_port: Option<u16>,
     /// Port of all nodes when they run without epmd (`-start_epmd false -erl_epmd_port PORT`).
     #[serde(deserialize_with = "port")]
     pub port: Option<u16>,
-    /// Whether to disconnect a running node that no strategy reports any more. Since OTP 25,
-    /// `prevent_overlapping_partitions` reacts to that by closing all other connections too. With "never", the
-    /// connection also stays open if the node's machine is dead. Default "auto".
+    /// Whether to disconnect a running node once it's removed. "auto" does only if `prevent_overlapping_partitions` or
+    /// `connect_all` is off. "never" even keeps dead machines connected.
     pub disconnect_live: DisconnectLive,
-    /// TLS settings, for nodes that run with `-proto_dist inet_tls`. Without them, connections aren't
-    /// encrypted.
+    /// TLS, for nodes with `-proto_dist inet_tls`.
     pub(crate) tls: Option<TlsConfig>,
 }
 

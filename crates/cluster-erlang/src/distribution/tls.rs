@@ -56,13 +56,12 @@ pub(crate) struct TlsConfig {
     keyfile: Option<PathBuf>,
     /// Trusted CA certificates, required with `verify_peer`. The system's are never used.
     cacertfile: Option<PathBuf>,
-    /// Whether to verify other nodes. `verify_none`, the BEAM's default up to OTP 25, ignores `cacertfile`
-    /// and lets an attacker on the network impersonate a node and read or change all traffic, despite the
-    /// cookie. Default `verify_peer`.
+    /// Whether to verify nodes; by default, `verify_peer`. `verify_none`, the BEAM's default up to OTP 25, ignores
+    /// `cacertfile` and lets an attacker impersonate nodes and read or change all traffic.
     #[serde(default)]
     verify: Verify,
-    /// Name to expect in a node's certificate, instead of its host. `false` turns the check off, like the
-    /// BEAM's `disable`, so any node with a trusted certificate can impersonate another.
+    /// Name to expect in certificates instead of the host. With `false`, any trusted certificate can impersonate any
+    /// node.
     #[serde(default)]
     server_name_indication: ServerNameCheck,
 }

@@ -30,13 +30,11 @@ pub struct ExecConfig {
     disconnect: Option<Vec<String>>,
     /// Command that prints the nodes with a live connection, one per line. Without it, lost connections go unnoticed.
     list: Option<Vec<String>>,
-    /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
-    /// costs more than waiting for it to time out, as between Erlang nodes.
+    /// Don't disconnect a member whose machine is unreachable, if that costs more than a timeout.
     #[serde(default)]
     #[expect(dead_code, reason = "the engine reads this option, since it decides when to disconnect")]
     keep_unreachable: bool,
-    /// Variables for the commands, which also inherit `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
-    /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    /// Variables for the commands, besides those that a hook inherits.
     #[serde(default)]
     env: Variables,
     /// More variables to inherit from the daemon: names, or prefixes such as `AWS_*`.

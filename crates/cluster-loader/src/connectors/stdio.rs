@@ -51,10 +51,9 @@ struct RequestGuard(u64);
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StdioConfig {
-    /// Text included in each request, so that the parent process can treat this topology differently.
+    /// Text to include in this topology's requests.
     label: Option<String>,
-    /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
-    /// costs more than waiting for it to time out, as between Erlang nodes.
+    /// Don't disconnect a member whose machine is unreachable, if that costs more than a timeout.
     #[serde(default)]
     #[expect(dead_code, reason = "the engine reads this option, since it decides when to disconnect")]
     keep_unreachable: bool,

@@ -34,15 +34,13 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 pub struct TokenConfig {
     /// URL that returns the token. It uses the strategy's `timeout`, `retries` and TLS options.
     pub url: Option<Url>,
-    /// Headers for `token.url`, such as `{ Metadata-Flavor = "Google" }`.
+    /// Headers for `token.url`, instead of `headers`.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
-    /// Form to POST to `token.url`, such as OAuth client credentials. Each value is a string,
-    /// `{ file = PATH }` or `{ env = NAME }`. Without it, the request is a GET.
+    /// Form to POST to `token.url`, with values written like secrets. Default: a GET.
     #[serde(default)]
     pub form: BTreeMap<String, Secret>,
-    /// Command that prints the token, such as `["gcloud", "auth", "print-access-token"]`. It is killed after
-    /// `timeout`.
+    /// Command that prints the token within `timeout`.
     pub command: Option<Vec<String>>,
 }
 

@@ -20,30 +20,23 @@ use crate::{
 pub struct Dns(Poller);
 
 dns_options! {
-    /// libcluster's `DNSPoll`. Each address behind a DNS name becomes the node `node_basename@ADDRESS`. If a
-    /// lookup fails, the known nodes are kept and the topology is degraded. Only a successful, empty response
-    /// means there are no nodes.
+    /// Each address behind a DNS name becomes the node `node_basename@ADDRESS`.
     #[non_exhaustive]
     pub struct DnsConfig {
-        /// DNS name, such as "app.example.com", or a list of names to combine. Without a trailing dot, the
-        /// search list applies. To give one name its own basename, write "worker@jobs.example.com".
-        /// libcluster takes only one plain name.
+        /// DNS names, whose nodes are combined. "worker@jobs.example.com" gives one its own basename.
         #[serde(deserialize_with = "one_or_many")]
         #[schemars(with = "OneOrMany<Query>")]
         pub query: Vec<Query>,
-        /// Part of each node name before the `@`, such as "app" for `app@10.0.0.7`. Default: the local
-        /// node's, as in `dns_cluster`.
+        /// Node names' part before the `@`. Default: the local node's.
         pub node_basename: Option<Basename>,
-        /// Record types to look up. With "srv", each address of each target is a node, and ports are ignored.
-        /// Default: `["a", "aaaa"]`, as in `dns_cluster`. Not in libcluster.
+        /// Record types. With "srv", each target's addresses are nodes, and ports are ignored.
         #[serde(default = "default_resource_types")]
         pub resource_types: Vec<ResourceType>,
-        /// IP family to look up, including for SRV targets. Choose one if your names are dual-stack, or each
-        /// node is found under two names, one of them wrong. Default: "both", as in libcluster.
+        /// IP family, also for SRV targets. Choose one for dual-stack names, or each node is found twice.
         #[serde(default = "default_family")]
         pub family: IpFamily,
-        /// Remove a node when its address disappears. Set `false` if each response has only some addresses; a
-        /// node is then removed after being down for an hour.
+        /// Remove nodes whose address disappears. Set `false` if responses are partial; a node is then removed after
+        /// being down for an hour.
         #[serde(default = "default_prune")]
         pub prune: bool,
     }

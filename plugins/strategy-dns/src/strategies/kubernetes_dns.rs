@@ -18,18 +18,14 @@ use crate::{
 pub struct KubernetesDns(Poller);
 
 dns_options! {
-    /// libcluster's `Kubernetes.DNS`. Each pod of a headless Service (`clusterIP: None`) becomes the node
-    /// `application_name@ADDRESS`. It needs no Kubernetes permissions. If a lookup fails, the known nodes are
-    /// kept and the topology is degraded.
+    /// Each pod of a headless Service becomes the node `application_name@ADDRESS`.
     #[non_exhaustive]
     pub struct KubernetesDnsConfig {
-        /// The headless Service: "app-headless" in the pod's namespace, "app-headless.other" in another, or a
-        /// full DNS name with a trailing dot.
+        /// The headless Service, as "NAME", "NAME.NAMESPACE" or a full name with a final dot.
         pub service: Domain,
-        /// Part of each node name before the `@`, such as "app" for `app@POD_IP`.
+        /// Node names' part before the `@`.
         pub application_name: Basename,
-        /// IP family to look up. With "both", each pod of a dual-stack Service is found under two names, one
-        /// of them wrong. Default: "ipv4", the only one in libcluster.
+        /// IP family. With "both", dual-stack pods are found twice.
         #[serde(default = "default_family")]
         pub family: IpFamily,
     }

@@ -18,20 +18,16 @@ use crate::{
 pub struct KubernetesDnsSrv(Poller);
 
 dns_options! {
-    /// libcluster's `Kubernetes.DNSSRV`. Each pod of a `StatefulSet` becomes the node
-    /// `application_name@POD.service.namespace.svc.cluster.local`, a name that survives address changes. It
-    /// needs a headless Service with at least one port, but no Kubernetes permissions. If a lookup fails, the
-    /// known nodes are kept and the topology is degraded.
+    /// Each pod of a `StatefulSet` becomes the node `application_name@POD.service.namespace.svc.cluster.local`.
     #[non_exhaustive]
     pub struct KubernetesDnsSrvConfig {
-        /// The headless Service named in the `StatefulSet`'s `serviceName`, such as "app-headless".
+        /// The `StatefulSet`'s headless Service, which needs a port.
         pub service: Domain,
-        /// The Service's namespace, such as "prod".
+        /// The Service's namespace.
         pub namespace: Domain,
-        /// Part of each node name before the `@`, such as "app" for `app@$(hostname -f)`.
+        /// Node names' part before the `@`.
         pub application_name: Basename,
-        /// Cluster domain. Default: `$CLUSTER_DOMAIN` as in libcluster, or "cluster.local". libcluster has no
-        /// such option.
+        /// Cluster domain. Default: `$CLUSTER_DOMAIN`, or "cluster.local".
         pub cluster_domain: Option<Domain>,
     }
 }
