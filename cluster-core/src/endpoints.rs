@@ -8,7 +8,7 @@
 //! falls back on lost instances, because a former primary must not get requests.
 //!
 //! DNS, the API, the metrics and the library all return the result of one pure function, behind [`Selected::new`].
-//! It implements the table in `docs/explanation/endpoints.md`.
+//! It implements the table under "Endpoints" in `docs/reference/membership.md`.
 
 use std::{
     collections::BTreeSet,

@@ -1,7 +1,7 @@
 //! Tells a list that is really empty from one that the daemon doesn't know yet.
 //!
 //! A proxy that receives an empty list removes all its servers, whereas after an error it keeps them. So a daemon that
-//! has just started or is cut off must answer with an error. See `docs/explanation/endpoints.md`.
+//! has just started or is cut off must answer with an error. See `docs/reference/membership.md`.
 
 use std::time::Instant;
 

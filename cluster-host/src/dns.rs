@@ -1,4 +1,4 @@
-//! The DNS interface: an authoritative server for the endpoints. `docs/reference/dns.md` lists the names.
+//! The DNS interface: an authoritative server for the endpoints. `docs/guides/proxies.md` lists the names.
 //!
 //! ```text
 //! server ─► Responder ─► Subject (the name) ─► Directory ─► endpoints

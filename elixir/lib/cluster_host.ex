@@ -61,7 +61,7 @@ defmodule ClusterHost do
   | `Oban.Peers.Global` | There are two leaders for a while. | Use Oban's default peer, which elects its leader in the database. |
   | Mnesia, `kernel.distributed` | They stay split. | Don't set the option. |
 
-  [Dead machines](dead-machines.md#what-recovers) has the measurements and the other libraries.
+  [Dead machines](dead-machines.md#what-recovers) has the details and the other libraries.
 
   ## Telemetry
 

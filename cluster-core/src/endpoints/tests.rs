@@ -1,4 +1,4 @@
-//! The rules in `docs/explanation/endpoints.md`, with a real membership of a list, in virtual time.
+//! The endpoint rules in `docs/reference/membership.md`, with a real membership of a list, in virtual time.
 
 use std::time::{Duration, Instant, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Queries and responses as bytes. The expected values are those of the RFCs and of `docs/reference/dns.md`.
+//! Queries and responses as bytes. The expected values are those of the RFCs and of `docs/guides/proxies.md`.
 
 use std::{
     cell::Cell,

@@ -15,7 +15,7 @@ use crate::harness::{
 
 /// Runs the `cluster-host` commands that the drain guide's unit has under this key.
 fn run_unit(host: &Host, key: &str) {
-    let guide = include_str!("../../../docs/guides/drain.md");
+    let guide = include_str!("../../../docs/reference/node.md");
     let prefix = format!("{key}=-+/usr/bin/cluster-host ");
     for command in guide.lines().filter_map(|line| line.strip_prefix(&prefix)) {
         let (code, _, errors) = outcome(&host.cli(&command.replace(" --instance web", "")));

@@ -42,7 +42,7 @@ fn a_blocked_instance_is_killed() {
     host.wait_health("hall", "degraded", &["no keep-alive within 500ms"]);
 }
 
-/// `docs/plugins/debugging.md` relies on the number of the descriptor.
+/// `docs/plugins/plugin-sdk.md` relies on the number of the descriptor.
 #[test]
 fn a_plugin_process_can_dump_core_only_with_the_option() {
     let plugins = Plugins::with(&[]);

@@ -104,7 +104,7 @@ def install(machines, files):
 
         machine.write("/srv/application.py", APPLICATION)
         machine.write("/etc/systemd/system/web.service", unit("/usr/bin/python3 /srv/application.py"))
-        machine.write("/etc/systemd/system/web.service.d/drain.conf", block("drain.md", "ExecStop="))
+        machine.write("/etc/systemd/system/web.service.d/drain.conf", block("../reference/node.md", "ExecStop="))
         machine.write("/etc/systemd/system/exporter.service", unit("/usr/bin/python3 -m http.server -d /mnt 9100"))
         machine.write("/etc/systemd/system/worker.service", unit("/bin/sleep infinity"))
         machine.write("/srv/cluster.toml", config)

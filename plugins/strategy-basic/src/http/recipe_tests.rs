@@ -1,4 +1,4 @@
-//! Runs the recipes of `clouds.md` and `basic.md` against stand-ins. The requests and responses follow the
+//! Runs the recipes of `basic.md` against stand-ins. The requests and responses follow the
 //! documentation of each API.
 
 use std::fs;
@@ -15,10 +15,9 @@ use crate::{Http, testing::view};
 /// Checks the nodes of the recipe below a heading. Only servers and files are replaced.
 #[track_caller]
 fn check(heading: &str, replacements: &[(&str, String)], expected: &[Node]) {
-    let read =
-        |name| fs::read_to_string(format!("{}/../../docs/strategies/{name}", env!("CARGO_MANIFEST_DIR")));
-    let page = read("clouds.md").unwrap() + &read("basic.md").unwrap().replace("\n### ", "\n## ");
-    let (_, section) = page.split_once(&format!("\n## {heading}\n")).unwrap();
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/strategies/basic.md")).unwrap();
+    let (_, section) = page.split_once(&format!("\n### {heading}\n")).unwrap();
     let mut recipe = section.split("```").nth(1).unwrap().strip_prefix("toml").unwrap().to_owned();
     for (printed, local) in replacements {
         assert!(recipe.contains(printed), "{printed}");

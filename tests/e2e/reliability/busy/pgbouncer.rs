@@ -1,4 +1,4 @@
-//! The PgBouncer recipe in `docs/guides/roles.md`, with real PostgreSQL: the pool follows the role `primary`.
+//! The PgBouncer recipe in `docs/reference/node.md`, with real PostgreSQL: the pool follows the role `primary`.
 
 use std::{
     fs,
@@ -75,7 +75,7 @@ fn start_daemon(lab: &Lab, machine: usize, lines: &str) -> Host {
 
 /// Starts PgBouncer with the guide's settings. It asks the watcher directly, as it would a resolver that doesn't cache.
 fn start_pool(lab: &Lab) -> Process {
-    let (_, rest) = include_str!("../../../../docs/guides/roles.md").split_once("[databases]").unwrap();
+    let (_, rest) = include_str!("../../../../docs/reference/node.md").split_once("[databases]").unwrap();
     let (recipe, _) = rest.split_once("```").unwrap();
     let recipe = recipe.replace("port=5432", "port=5432 dbname=postgres");
     let own = "listen_addr = 127.0.0.1\nunix_socket_dir =\nauth_type = trust\nauth_file = /run/users\n\
