@@ -212,12 +212,14 @@ impl Daemon {
             return;
         }
 
-        let health = if answer.is_some() { Health::Running } else { Health::Degraded };
         if let Some(nodes) = answer {
             self.rules.handle_answer(&nodes, now.instant);
             self.report(LIST, Report::Reset(View::complete(nodes)), now);
+            self.set_health(LIST, Health::Running);
+        } else {
+            self.rules.handle_failed_request();
+            self.set_health(LIST, Health::Degraded);
         }
-        self.set_health(LIST, health);
     }
 
     /// Has the strategy that lists seeds report those in the options, if it runs.

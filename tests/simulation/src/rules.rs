@@ -34,6 +34,8 @@ pub(crate) struct Rules {
     started_at: Instant,
     /// Time since which the daemon has not been frozen.
     resumed_at: Instant,
+    /// Since when the source has been answering, or `None` while its requests fail.
+    answering_since: Option<Instant>,
     step: Step,
 }
 
@@ -67,6 +69,7 @@ impl Rules {
             departures: BTreeMap::new(),
             started_at: now,
             resumed_at: now,
+            answering_since: Some(now),
             step: Step::default(),
         }
     }
@@ -79,7 +82,12 @@ impl Rules {
         self.step.left.extend(nodes(&changes.removals).map(|node| (topology, node)));
     }
 
+    pub(crate) fn handle_failed_request(&mut self) {
+        self.answering_since = None;
+    }
+
     pub(crate) fn handle_answer(&mut self, nodes: &[Node], now: Instant) {
+        self.answering_since.get_or_insert(now);
         let listed: BTreeSet<_> = nodes.iter().map(Node::name).collect();
         self.missing.retain(|name, _| !listed.contains(name));
         for member in self.snapshot.members.values() {
@@ -178,9 +186,12 @@ impl Rules {
             let is_local = self.member(name).is_some_and(|member| member.is_self);
             assert!(is_local || is_in(topology, self.member(name)), "rule 8: {topology} refused {name}");
         }
-        for (name, missing) in &self.missing {
-            let is_late = now > missing.removed_at(self.resumed_at) + Duration::from_millis(1);
-            assert!(!is_late, "rule 2: {name} is missing, and was not removed in time");
+        // A missing node's time only runs while lists arrive (rule 3).
+        if let Some(since) = self.answering_since {
+            for (name, missing) in &self.missing {
+                let is_late = now > missing.removed_at(self.resumed_at.max(since)) + Duration::from_millis(1);
+                assert!(!is_late, "rule 2: {name} is missing, and was not removed in time");
+            }
         }
         for (name, since) in &self.unreachable {
             let is_late = now > self.resumed_at.max(*since) + Duration::from_secs(1);
@@ -256,7 +267,7 @@ impl Rules {
                 has_left
                     || may_be_down
                     || (was_leaving && is_first_answer)
-                    || now >= missing.removed_at(self.started_at)
+                    || (self.answering_since.is_some() && now >= missing.removed_at(self.started_at))
             });
             assert!(is_due, "rule 2: {name} was removed too early");
         }

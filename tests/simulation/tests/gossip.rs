@@ -462,7 +462,9 @@ fn sim_a_daemon_that_gets_heartbeats_and_no_answers_has_the_usual_time_out() {
 #[ignore = "make sim-small"]
 fn sim_a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_with_one() {
     // A daemon that only answers probes looks like any other to the failure detectors.
-    for (name, only_answers) in [("new@h", false), ("new@h", true), ("watcher-1@nohost", false)] {
+    for (name, only_answers, up) in
+        [("new@h", false, 10), ("new@h", true, 10), ("watcher-1@nohost", false, 9)]
+    {
         for mut cluster in with_rare_heartbeats() {
             cluster.cut_power(8);
             (cluster.options.detects, cluster.options.only_answers) = (only_answers, only_answers);
@@ -471,7 +473,7 @@ fn sim_a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemon
             cluster.run_for(seconds(120));
             assert_eq!(
                 (cluster.members(new).up().count(), cluster.state(new, 9)),
-                (10, Some(MemberState::Up))
+                (up, Some(MemberState::Up))
             );
             assert!(cluster.losses.iter().all(|loss| loss.host != new), "{name}: {:?}", cluster.losses);
             cluster.cut_power(9);

@@ -99,6 +99,7 @@ enum MachineFault {
     /// The node starts again, without saved state.
     Restart,
     RestartDaemon,
+    UpgradeDaemon,
     Reload,
     Freeze,
     Move,
@@ -214,10 +215,10 @@ fn sources() -> impl Strategy<Value = Vec<SourceKind>> {
 fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
     use MachineFault as M;
 
-    let ends = [M::Crash, M::PowerLoss, M::Stop, M::Restart, M::RestartDaemon];
+    let ends = [M::Crash, M::PowerLoss, M::Stop, M::Restart, M::RestartDaemon, M::UpgradeDaemon];
     let others = [M::None, M::Reload, M::Freeze, M::Move, M::LoseStore];
     let machine = prop_oneof![
-        10 => select([ends, others].concat()),
+        10 => select([&ends[..], &others].concat()),
         1 => select(&[0, -20, 20, -86_400, 86_400][..]).prop_map(M::Clock),
         2 => any::<bool>().prop_map(M::Failing),
         2 => any::<bool>().prop_map(M::Draining),
@@ -357,6 +358,10 @@ fn inject(cluster: &mut Cluster, fault: Fault) {
                     cluster.start(host);
                 }
                 MachineFault::RestartDaemon => cluster.restart_daemon(host),
+                MachineFault::UpgradeDaemon => {
+                    cluster.terminate(host);
+                    cluster.resume_daemon(host);
+                }
                 MachineFault::Reload => cluster.reload(host),
                 MachineFault::Freeze => cluster.freeze(host),
                 MachineFault::Move => cluster.move_host(host),

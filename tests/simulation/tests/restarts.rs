@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_core::MemberState;
+use cluster_core::{MemberState, NodeName, Readiness};
 use simulation::{Cluster, Options};
 
 use crate::seeds::seeded;
@@ -27,6 +27,20 @@ fn clusters() -> impl Iterator<Item = Cluster> {
 
 fn is_everywhere(cluster: &Cluster, host: usize, state: Option<MemberState>) -> bool {
     (0..NODES).filter(|at| *at != host).all(|at| cluster.state(at, host) == state)
+}
+
+/// Checks that all others soon know that a node has left. It stays a member while a registry lists it (rule 1).
+fn expect_departure(cluster: &mut Cluster, host: usize) {
+    let name: NodeName = format!("n{host}@h").parse().unwrap();
+    let knows = |cluster: &Cluster, at| {
+        cluster
+            .members(at)
+            .members
+            .get(&name)
+            .is_none_or(|member| member.evidence.readiness == Readiness::Left)
+    };
+    cluster.run_until(GOODBYE_MAX, |it| (0..NODES).filter(|at| *at != host).all(|at| knows(it, at)));
+    cluster.run_until(Duration::from_secs(5), |it| is_everywhere(it, host, None));
 }
 
 #[test]
@@ -70,7 +84,7 @@ fn a_node_that_drains_or_fails_leaves_with_its_daemon() {
             cluster.run_for(Duration::from_secs(1));
 
             cluster.terminate(2);
-            cluster.run_until(GOODBYE_MAX, |it| is_everywhere(it, 2, None));
+            expect_departure(&mut cluster, 2);
         }
     }
 }
@@ -81,6 +95,6 @@ fn a_node_leaves_if_its_application_fails_just_as_its_daemon_stops() {
         // No periodic check has seen this.
         cluster.set_failing(2, true);
         cluster.terminate(2);
-        cluster.run_until(GOODBYE_MAX, |it| is_everywhere(it, 2, None));
+        expect_departure(&mut cluster, 2);
     }
 }
