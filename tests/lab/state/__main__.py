@@ -1,6 +1,6 @@
 """Measures what a slow disk, a daemon's age and many streams cost, where a client sees it.
 
-Each figure is compared with a control in the same run. With --baseline, it's also compared with another build.
+Each figure is compared with a control in the same run.
 
 With --test, daemons are killed on a slow disk instead, and the exit code is 1 if a client ends up with the wrong
 members. Everything runs in a network namespace of its own.
@@ -40,8 +40,6 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
-    parser.add_argument("--baseline", type=Path, help="the earlier build's program")
-    parser.add_argument("--baseline-plugins", type=Path, help="its plugin directory, if that isn't --plugins")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--test", action="store_true", help="check the faults instead of measuring")
     parser.add_argument("--seed", type=int, default=1, help="decides when --test kills a daemon")
@@ -50,46 +48,41 @@ def main():
         os.environ["STATE_IS_ISOLATED"] = "1"
         os.execv(ROOT / "scripts/isolated.sh", ["isolated.sh", *sys.orig_argv])
 
-    builds = [Build(options.program.resolve(), options.plugins.resolve())]
+    build = Build(options.program.resolve(), options.plugins.resolve())
     if options.test:
         random.seed(options.seed)
         for check in [faults.hung_disk, faults.random_stops]:
             print(check.__doc__, flush=True)
             with Site() as site:
-                check(site, builds[0])
+                check(site, build)
         return
 
-    if options.baseline:
-        builds.append(Build(options.baseline.resolve(), (options.baseline_plugins or options.plugins).resolve()))
     lines = []
     for name in options.parts:
         with Site() as site:
-            lines += PARTS[name](site, builds)
+            lines += PARTS[name](site, build)
     print(table(["Measurement", "`cluster-host`", "Comparison", "Ratio", "Goal"], lines))
 
 
-def rows(label, unit, figures, control, *, control_max=None, baseline_max=None):
-    """Compares the first build's figure with the `control`, a name and a figure, and with the baseline's."""
-    ours, *baseline = figures
-    comparisons = [(*control, control_max)] + [("baseline", figure, baseline_max) for figure in baseline]
-    for name, other, ratio_max in comparisons:
-        goal = ratio_goal(ours / other, ratio_max) if ratio_max else ""
-        yield [label, f"{ours:,.1f} {unit}", f"{name}: {other:,.1f} {unit}", f"{ours / other:.2f}", goal]
+def row(label, unit, ours, control, ratio_max=None):
+    """Compares a figure with the `control`, which is a name and a figure."""
+    name, other = control
+    goal = ratio_goal(ours / other, ratio_max) if ratio_max else ""
+    return [label, f"{ours:,.1f} {unit}", f"{name}: {other:,.1f} {unit}", f"{ours / other:.2f}", goal]
 
 
-def disk(site, builds):
+def disk(site, build):
     """Watchers with different disks follow the same instances, of which two drain and one dies in each trial."""
-    instances = [site.member(builds[0]) for _ in range(3 * TRIALS + 2)]
-    control = site.member(builds[0], "state.enabled = false", service=None)
-    slow = [site.member(build, service=None) for build in builds]
-    hung = site.member(builds[0], service=None)
-    watchers = [control, hung, *slow]
+    instances = [site.member(build) for _ in range(3 * TRIALS + 2)]
+    control = site.member(build, "state.enabled = false", service=None)
+    slow = site.member(build, service=None)
+    hung = site.member(build, service=None)
+    watchers = [control, hung, slow]
     for watcher in watchers:
         wait_until("the instances", lambda: watcher.instances_in_dns() == len(instances))
 
     hung.set_sync_seconds(HANGS)
-    for watcher in slow:
-        watcher.set_sync_seconds(SYNC_SECONDS)
+    slow.set_sync_seconds(SYNC_SECONDS)
 
     drains = []
     deaths = []
@@ -106,13 +99,13 @@ def disk(site, builds):
         instances.pop().stop(SIGKILL)
         deaths.append(time_dns(watchers, len(instances)))
 
-    def compared(label, trials, subjects, **goals):
+    def compared(label, trials, subject, ratio_max=None):
         medians = {watcher: median(trial[watcher] for trial in trials) for watcher in watchers}
-        return rows(label, "ms", [medians[it] for it in subjects], ("no saved state", medians[control]), **goals)
+        return row(label, "ms", medians[subject], ("no saved state", medians[control]), ratio_max)
 
-    yield from compared(f"A drain until DNS shows it, with {SYNC_SECONDS} s per fsync", drains, slow, baseline_max=0.05)
-    yield from compared("A death, on that disk", deaths, slow, control_max=1.1)
-    yield from compared("A death, on a disk that hangs", deaths, [hung], control_max=1.1)
+    yield compared(f"A drain until DNS shows it, with {SYNC_SECONDS} s per fsync", drains, slow)
+    yield compared("A death, on that disk", deaths, slow, 1.1)
+    yield compared("A death, on a disk that hangs", deaths, hung, 1.1)
 
 
 def time_dns(watchers, instances):
@@ -129,7 +122,7 @@ def time_dns(watchers, instances):
     return times
 
 
-def age(site, builds):
+def age(site, build):
     def names(deploy):
         return {f"web@10.1.{deploy}.{number + 1}" for number in range(DEPLOY_MEMBERS)}
 
@@ -150,23 +143,22 @@ def age(site, builds):
         return [median(figures) for figures in zip(*trials)]
 
     config = site.write_list(names(0))
-    daemons = [Daemon(site, build, config) for build in builds]
-    wait_for(daemons[0], 0)
-    new_heap, new_cpu = restarts(daemons[0], 0)
+    daemon = Daemon(site, build, config)
+    wait_for(daemon, 0)
+    new_heap, new_cpu = restarts(daemon, 0)
 
     for deploy in range(1, DEPLOYS + 1):
         site.write_list(names(deploy))
-        for daemon in daemons:
-            wait_for(daemon, deploy)
-    heaps, cpus = zip(*[restarts(daemon, DEPLOYS) for daemon in daemons])
+        wait_for(daemon, deploy)
+    heap, cpu = restarts(daemon, DEPLOYS)
 
     label = f"A restart after {DEPLOYS} deploys of {DEPLOY_MEMBERS} members"
-    yield from rows(f"{label}: heap", "MiB", heaps, ("when new", new_heap), control_max=3, baseline_max=0.25)
-    yield from rows(f"{label}: CPU time", "ms", cpus, ("when new", new_cpu), control_max=3, baseline_max=0.25)
+    yield row(f"{label}: heap", "MiB", heap, ("when new", new_heap), 3)
+    yield row(f"{label}: CPU time", "ms", cpu, ("when new", new_cpu), 3)
 
 
-def streams(site, builds):
-    def cost_of_change(build, count):
+def streams(site, build):
+    def cost_of_change(count):
         # The changes have their own topology, so that reading the long list isn't part of their cost.
         config = site.write_list(f"web@{address(number)}" for number in range(SERVICE_MEMBERS - 1))
         added = ["web@10.2.0.100"]
@@ -187,10 +179,10 @@ def streams(site, builds):
         daemon.stop(SIGKILL)
         return median(costs)
 
-    costs = [cost_of_change(build, STREAMS) for build in builds]
-    control = ("one stream", cost_of_change(builds[0], 1))
+    cost = cost_of_change(STREAMS)
+    control = ("one stream", cost_of_change(1))
     label = f"One change to a service of {SERVICE_MEMBERS}, with {STREAMS} endpoint streams: CPU time"
-    return rows(label, "ms", costs, control, control_max=10, baseline_max=0.25)
+    yield row(label, "ms", cost, control, 10)
 
 
 PARTS = {"disk": disk, "age": age, "streams": streams}
