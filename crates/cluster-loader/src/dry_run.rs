@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Completeness, Health, Node, NodeList, NodeName, Reason, Report};
 use cluster_sdk::{
     Check, DiagnosisContext, ExportKind, LocalNode, ReportError, StopReason,
     host::{Exit, ExitKind, Export, HostCallbacks, InstanceArgs, InstanceStatus, LogRecord, PluginError},
 };
+use cluster_types::{Completeness, Health, Node, NodeList, NodeName, Reason, Report};
 use serde_json::Value;
 use tokio::{sync::watch, time::timeout};
 use tracing::level_filters::LevelFilter;

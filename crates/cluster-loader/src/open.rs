@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_core::Reason;
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode,
     host::{Export, HostCallbacks, InstanceArgs, PluginError, Strategies},
 };
+use cluster_types::Reason;
 use serde_json::Value;
 
 use crate::{

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, thread, time::Duration};
 
-use cluster_core::Health;
 use cluster_sdk::{
     ExportKind, Operation, Report, ReportError, StopReason,
     abi::table::Code,
@@ -11,6 +10,7 @@ use cluster_sdk::{
         LogRecord, OperationOutcome, PluginError, RawHostCalls, RunningInstance,
     },
 };
+use cluster_types::Health;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long to wait for the first result. This matches the default of `cluster-host discover`.

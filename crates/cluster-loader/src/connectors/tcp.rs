@@ -13,11 +13,11 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::host_and_port;
 use cluster_sdk::{
     Check, ConfigDuration, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome,
     Result,
 };
+use cluster_types::host_and_port;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use socket2::{SockRef, TcpKeepalive};
