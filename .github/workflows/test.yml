@@ -37,7 +37,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: { persist-credentials: false }
+        # `make semver` needs the history.
+        with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/debian
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2

@@ -37,20 +37,22 @@ deny: setup-deny
 advisories: setup-deny
 	$(CARGO) deny check advisories
 
-# The feature `host` is for cluster-host itself, and not part of the promise in docs/internals/abi.md.
+# cargo-semver-checks doesn't follow re-exports across crates, so its baseline has today's split into an SDK and its types.
+# The frozen plugin covers the API from before that. Move the baseline to each release.
 .PHONY: semver
-semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-root "$(TARGET)/frozen" --release-type minor --only-explicit-features
-semver: ## Check that plugins written for the frozen SDK still compile
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev 1cf7222cc96b --release-type minor --only-explicit-features
+semver: FROZEN = $(TARGET)/frozen
+semver: ## Check that plugins written for the frozen SDK still compile. Needs the repository's history
 	scripts/setup/cargo.sh semver-checks
-	mkdir -p "$(TARGET)/frozen"
-	tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$(TARGET)/frozen"
-	@# The changelog has the step for the one function that is gone.
-	sed -i 's/^pub fn parse_valid_parts/pub(crate) fn parse_valid_parts/' "$(TARGET)/frozen/cluster-sdk/src/config.rs"
-	@# The types that the SDK re-exports were a part of cluster-core.
-	sed -i 's/^name = "cluster-core"/name = "cluster-types"/' "$(TARGET)/frozen/cluster-core/Cargo.toml"
-	sed -i '/^cluster-core = /s/{ /{ package = "cluster-types", /' "$(TARGET)"/frozen/{.,cluster-sdk}/Cargo.toml
-	$(SEMVER_CHECKS) --package cluster-types --baseline-features serde
-	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
+	$(SEMVER_CHECKS) --package cluster-types --features schemars
+	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,testing,tls-lenient,watch
+	mkdir -p "$(FROZEN)"
+	tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$(FROZEN)" Cargo.toml tests
+	sed -i -e '/^members = /c members = ["tests/plugins/faulty"]' \
+	    -e '/^cluster-sdk = /c cluster-sdk.path = "$(CURDIR)/crates/cluster-sdk"' "$(FROZEN)/Cargo.toml"
+	sed -i 's/, features = \["host"\]//' "$(FROZEN)/tests/plugins/faulty/Cargo.toml"
+	cp Cargo.lock "$(FROZEN)"
+	$(CARGO) check --manifest-path "$(FROZEN)/Cargo.toml" --target-dir "$(TARGET)"
 
 # Checks the code with the compiler of `rust-version`. Needs rustup.
 .PHONY: oldest-rust
