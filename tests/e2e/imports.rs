@@ -1,5 +1,5 @@
-//! Tests of the module structure: a module imports only from layers below it, the trunk only imports a leaf where it
-//! starts it, and no files import each other.
+//! Tests of the structure: the crates follow the graph in ARCHITECTURE.md, a module imports only from layers below it, the
+//! trunk only imports a leaf where it starts it, and no files import each other.
 //!
 //! An import is a path that begins with `crate`, `super` or `self`, with or without `use`. So a module may call
 //! its submodules by their names, as `cli` calls its commands, while they use its items.
@@ -43,7 +43,7 @@ const SDK_EXCEPTIONS: [(&str, &str); 2] = [
     ("runtime::macros", "abi"),
 ];
 
-/// The modules that join the trunk's crates into a daemon. See "The trunk" in ARCHITECTURE.md.
+/// The modules that join the trunk's crates into a daemon. See ARCHITECTURE.md.
 const DAEMON_TRUNK: [&str; 4] = ["config", "resolved", "reload", "host"];
 
 /// The daemon's leaves, each with the modules of the trunk that start it.
@@ -55,17 +55,6 @@ const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
     // A reload starts the hooks that were added.
     ("hooks", &["host", "reload"]),
     ("state", &["host"]),
-];
-
-/// The trunk's crates.
-const TRUNK_CRATES: [&str; 7] = [
-    "crates/cluster-types",
-    "cluster-core",
-    "crates/cluster-sdk",
-    "crates/cluster-detector",
-    "crates/cluster-loader",
-    "crates/cluster-engine",
-    "cluster-host",
 ];
 
 /// Path of a module or an item, such as `["api", "routes"]`. The path of `lib.rs` is empty.
@@ -123,31 +112,40 @@ fn the_controller_does_no_io() {
     }
 }
 
-/// Only the daemon's `main.rs` links our strategies. Its library can't use them, because `make lint` builds it without
-/// optional dependencies.
 #[test]
-fn the_trunk_depends_on_no_strategy() {
-    for package in TRUNK_CRATES {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/Cargo.toml"));
-        let manifest: toml::Table = fs::read_to_string(path).unwrap().parse().unwrap();
+fn each_crate_uses_only_what_the_architecture_allows() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let graph = crate_graph(&fs::read_to_string(root.join("ARCHITECTURE.md")).unwrap());
 
-        for (name, dependency) in manifest["dependencies"].as_table().unwrap() {
-            let is_for_main = package == "cluster-host" && dependency.get("optional").is_some();
-            assert!(!name.starts_with("strategy-") || is_for_main, "{package} depends on {name}");
+    for package in packages() {
+        let manifest: toml::Table =
+            fs::read_to_string(root.join(&package).join("Cargo.toml")).unwrap().parse().unwrap();
+        let name = manifest["package"]["name"].as_str().unwrap();
+        let row =
+            if name.starts_with("strategy-") && !graph.contains_key(name) { "strategy-*" } else { name };
+        let direct = graph.get(row).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for {name}"));
+
+        let mut used = BTreeSet::new();
+        for (dependency, options) in manifest["dependencies"].as_table().unwrap() {
+            // Only the daemon's `main.rs` links our strategies. Its library can't use them, because `make lint` builds
+            // it without optional dependencies.
+            let is_for_main = name == "cluster-host" && options.get("optional").is_some();
+            if (graph.contains_key(dependency) || dependency.starts_with("strategy-")) && !is_for_main {
+                used.insert(dependency.clone());
+            }
         }
+        assert!(direct.is_subset(&used), "{name} no longer uses all of {direct:?}");
+        assert!(
+            used.is_subset(&reachable(&graph, row)),
+            "{name} uses {used:?}, but ARCHITECTURE.md has {direct:?}"
+        );
     }
 }
 
 #[test]
 fn files_do_not_import_each_other() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for parent in [".", "crates", "plugins"] {
-        for entry in fs::read_dir(root.join(parent)).unwrap() {
-            let entry = entry.unwrap();
-            if entry.path().join("src/lib.rs").exists() {
-                assert_no_cycle(&format!("{parent}/{}", entry.file_name().to_str().unwrap()));
-            }
-        }
+    for package in packages() {
+        assert_no_cycle(&package);
     }
 }
 
@@ -156,6 +154,44 @@ fn a_path_without_use_is_an_import() {
     let code = "fn load() { super::run::config_error(\"do not use this file\"); }";
     let (_, imported) = read_imports(code, &vec!["cli".to_owned(), "plugins".to_owned()]);
     assert_eq!(imported, [["cli", "run", "config_error"]]);
+}
+
+/// Returns the directories of the product's crates.
+fn packages() -> Vec<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut packages = Vec::new();
+    for parent in [".", "crates", "plugins"] {
+        for entry in fs::read_dir(root.join(parent)).unwrap().map(Result::unwrap) {
+            let name = entry.file_name().into_string().unwrap();
+            if entry.path().join("Cargo.toml").exists() && name != "benches" {
+                packages.push(format!("{parent}/{name}"));
+            }
+        }
+    }
+    packages
+}
+
+/// Reads the first table: each crate, with those in its last column.
+fn crate_graph(architecture: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let table = architecture
+        .lines()
+        .skip_while(|line| !line.starts_with('|'))
+        .take_while(|line| line.starts_with('|'));
+    let names = |cell: &str| Vec::from_iter(cell.split('`').skip(1).step_by(2).map(str::to_owned));
+
+    let mut graph = BTreeMap::new();
+    for row in table.skip(2) {
+        let cells = Vec::from_iter(row.split('|'));
+        let name = names(cells[1])[0].rsplit('/').next().unwrap().to_owned();
+        graph.insert(name, names(cells[3]).into_iter().collect());
+    }
+    graph
+}
+
+/// Returns the crates that one builds on, directly or not.
+fn reachable(graph: &BTreeMap<String, BTreeSet<String>>, name: &str) -> BTreeSet<String> {
+    let below = graph[name].iter().flat_map(|direct| reachable(graph, direct));
+    below.chain(graph[name].iter().cloned()).collect()
 }
 
 /// Returns each file that imports from a higher layer, with the file that it imports from.
