@@ -163,7 +163,7 @@ fn packages() -> Vec<String> {
     for parent in [".", "crates", "plugins"] {
         for entry in fs::read_dir(root.join(parent)).unwrap().map(Result::unwrap) {
             let name = entry.file_name().into_string().unwrap();
-            if entry.path().join("Cargo.toml").exists() && name != "benches" {
+            if entry.path().join("src").exists() && name != "benches" {
                 packages.push(format!("{parent}/{name}"));
             }
         }
