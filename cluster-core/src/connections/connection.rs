@@ -292,6 +292,10 @@ impl Connection {
             if self.reason.is_some() {
                 self.down_since = Some(context.now);
             }
+            // Its next attempt is a retry, which must not hold up the members that were connected.
+            if self.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectFailed) {
+                self.failures = 1;
+            }
         } else if context.spec.connections_persist {
             // The connection has probably outlived the daemon, so it counts as up until the connector says otherwise.
             let until = later(context.now.instant, UNKNOWN_MAX);

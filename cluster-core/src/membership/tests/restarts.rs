@@ -60,6 +60,28 @@ proptest! {
     }
 }
 
+/// The connector makes 16 attempts at a time, and one at a silent machine takes 5 s.
+#[test]
+fn after_a_restart_live_members_do_not_wait_for_those_that_had_failed() {
+    let silent = Vec::from_iter((0..40).map(|number| format!("m{number}"))).join(" ");
+    let mut cluster = Scenario::new(Connect::Tcp);
+    cluster.run();
+    cluster.accept("z");
+    cluster.list(&format!("{silent} z"));
+    cluster.wait(60);
+
+    // The second restart comes before the live member is back, which is no failure either.
+    cluster.restart();
+    cluster.dialled.clear();
+    cluster.restart();
+    cluster.list(&format!("{silent} z"));
+    cluster.wait(1);
+    assert!(cluster.is_connected("z"));
+
+    cluster.wait(15);
+    assert!(cluster.dialled.iter().any(|node| *node.name() == name("m9")), "the others are still retried");
+}
+
 /// Each of three topologies has a list or heartbeats, before the restart and after it.
 #[test]
 fn a_restart_with_other_strategies_keeps_the_addresses_and_attributes() {
