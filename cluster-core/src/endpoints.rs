@@ -284,13 +284,8 @@ impl<'a> Selected<'a> {
         members.sort_by_key(|member| &member.name);
         let mut selected = Self::default();
         for member in &members {
-            let is_unreachable = |address: &str| {
-                host_and_port(address)
-                    .0
-                    .parse()
-                    .is_ok_and(|ip| member.evidence.unreachable_hosts.contains(&ip))
-            };
-            let working = Vec::from_iter(addresses(member).into_iter().filter(|it| !is_unreachable(it)));
+            let working =
+                Vec::from_iter(addresses(member).into_iter().filter(|it| !member.is_unreachable_at(it)));
             if !working.is_empty() {
                 selected.endpoints.push((member, working));
                 selected.is_stale |= snapshot.unconfirmed.contains(&member.name)

@@ -27,6 +27,7 @@
 //! - An *incarnation* is one run of a node. Its number grows with each restart.
 //! - A daemon is *isolated* when it has lost contact with all other members, so that the fault may well be its own.
 
+mod census;
 mod connections;
 mod cursor;
 mod discovery;
@@ -63,13 +64,14 @@ pub use cluster_types::{
 #[doc(hidden)]
 pub use self::member::{Origins, SavedDrain, SavedEvidence};
 pub use self::{
+    census::{Census, ServiceCounts, StateCounts, TopologyCounts},
     cursor::{Cursor, CursorError, Epoch},
     endpoints::{Instances, Selected},
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
-    member::{ConnectionState, Member, MemberState, MemberTopology},
+    member::{ConnectionState, Member, MemberState, MemberTopology, dns_label},
     member_map::MemberMap,
     membership::Membership,
     name_set::NameSet,

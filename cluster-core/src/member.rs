@@ -202,6 +202,10 @@ pub enum ConnectionState {
     Unknown,
 }
 
+impl MemberState {
+    pub(crate) const ALL: [Self; 4] = [Self::Discovered, Self::Up, Self::Down, Self::Leaving];
+}
+
 impl ConnectionState {
     /// Whether the connection leaves no doubt about the member: it is up, or the topology has no connector.
     #[must_use]
@@ -215,6 +219,20 @@ impl Member {
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.state == MemberState::Up
+    }
+
+    /// Whether the member is up, and is the local node or has a [certain](ConnectionState::is_certain) connection.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.is_up() && (self.is_self || self.topologies.iter().any(|report| report.connection.is_certain()))
+    }
+
+    /// Whether this is another node that is up, and whose connection in a topology is
+    /// [certain](ConnectionState::is_certain).
+    #[must_use]
+    pub fn is_connected_in(&self, topology: &TopologyName) -> bool {
+        let is_certain = |report: &MemberTopology| report.name == *topology && report.connection.is_certain();
+        self.is_up() && !self.is_self && self.topologies.iter().any(is_certain)
     }
 
     /// Whether the member is up, or its daemon answers although its application isn't up. Such a member is a *peer*.
@@ -264,6 +282,18 @@ impl Member {
         let (host, port) = host_and_port(address);
         let mut own = self.addresses.iter().map(|it| host_and_port(it)).chain([(self.name.host(), None)]);
         own.any(|(own_host, own_port)| own_host == host && (port.is_none() || port == own_port))
+    }
+
+    /// Whether the daemon can't reach one of the member's addresses, although another path to its machine works.
+    pub(crate) fn is_unreachable_at(&self, address: &str) -> bool {
+        let hosts = &self.evidence.unreachable_hosts;
+        !hosts.is_empty() && host_and_port(address).0.parse().is_ok_and(|ip| hosts.contains(&ip))
+    }
+
+    /// Returns the [DNS labels](dns_label) of the member's name, and of its part before the `@`.
+    #[must_use]
+    pub fn labels(&self) -> [String; 2] {
+        [self.name.as_str(), self.name.basename()].map(dns_label)
     }
 
     /// Returns the services that the member is an instance of: its attribute `service`, or else each of its topologies.
@@ -359,6 +389,12 @@ impl Member {
             self.topologies = Arc::clone(&old.topologies);
         }
     }
+}
+
+/// Turns a name into a DNS label: lower case, with a hyphen for any character other than a letter or digit.
+#[must_use]
+pub fn dns_label(name: &str) -> String {
+    name.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect()
 }
 
 names!(MemberState { Discovered => "discovered", Up => "up", Down => "down", Leaving => "leaving" } else Down);

@@ -1,16 +1,24 @@
-//! The members by name, with an index that lets a query skip the members that it isn't about.
+//! The members by name, with counts and an index that let a query skip the members that it isn't about.
 
 use std::{
     borrow::Borrow,
-    hash::{DefaultHasher, Hasher as _},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     ops::{Bound, Index},
     sync::Arc,
 };
 
-use cluster_types::NodeName;
+use cluster_types::{
+    INACTIVE_ROLES_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName,
+};
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 
-use crate::member::Member;
+use crate::{
+    census::{Census, Step},
+    member::{Member, MemberState, dns_label},
+};
+
+/// The attributes by whose items the index finds members.
+const LISTS: [&str; 3] = [TAGS_ATTRIBUTE, ROLES_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE];
 
 /// Members in the order of their names. A clone takes constant time, and later changes don't affect it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -20,14 +28,24 @@ pub struct MemberMap {
     ///
     /// No entry has `None`, which only serves as the start of a range.
     index: OrdSet<(u64, Option<NodeName>)>,
+    census: Arc<Census>,
 }
 
-/// What the index finds members by.
-#[derive(Debug, Clone, Copy)]
+/// What the index finds members by. Services and items are in lower case.
+#[derive(Debug, Hash)]
 enum Key<'a> {
     Local,
-    Service(&'a str),
-    Label(&'a str),
+    /// Any state but `up`, which most members are in.
+    State(MemberState),
+    Topology(&'a TopologyName),
+    Service(String),
+    Label(String),
+    /// An item in one of the [`LISTS`], among the members with the same attribute `service`.
+    Item {
+        service: Option<String>,
+        list: &'a str,
+        item: String,
+    },
 }
 
 impl MemberMap {
@@ -71,54 +89,108 @@ impl MemberMap {
         self.by_name.range((start, Bound::Unbounded)).map(|(_, member)| member)
     }
 
+    /// Returns the numbers of members by state, topology and service.
+    #[must_use]
+    pub fn census(&self) -> &Census {
+        &self.census
+    }
+
     /// Returns the members that have `service` among their [services](Member::services). Case is ignored.
     pub fn instances<'a>(&'a self, service: &str) -> impl Iterator<Item = &'a Arc<Member>> {
         let is_instance =
             move |member: &&Arc<Member>| member.services().any(|it| it.eq_ignore_ascii_case(service));
-        self.find(Key::Service(service)).filter(is_instance)
+        self.find(&Key::service(service)).filter(is_instance)
     }
 
-    /// Returns the members whose name, or the part of it before the `@`, matches a DNS label.
-    pub(crate) fn labelled<'a>(&'a self, label: &str) -> impl Iterator<Item = &'a Arc<Member>> {
-        let has_label =
-            move |member: &&Arc<Member>| labels(member).into_iter().any(|it| fold(it).eq(fold(label)));
-        self.find(Key::Label(label)).filter(has_label)
+    /// Returns the members that a topology reports.
+    pub fn reported_by<'a>(&'a self, topology: &TopologyName) -> impl Iterator<Item = &'a Arc<Member>> {
+        let is_reported =
+            move |member: &&Arc<Member>| member.topologies.iter().any(|it| it.name == *topology);
+        self.find(&Key::Topology(topology)).filter(is_reported)
+    }
+
+    /// Returns the members in a state.
+    pub fn in_state(&self, state: MemberState) -> impl Iterator<Item = &Arc<Member>> {
+        let candidates: Box<dyn Iterator<Item = _>> = match state {
+            MemberState::Up => Box::new(self.values()),
+            _ => Box::new(self.find(&Key::State(state))),
+        };
+        candidates.filter(move |member| member.state == state)
+    }
+
+    /// Returns the members that aren't up.
+    #[must_use]
+    pub fn not_up(&self) -> Vec<&Arc<Member>> {
+        let states = MemberState::ALL.into_iter().filter(|state| *state != MemberState::Up);
+        let mut members = Vec::from_iter(states.flat_map(|state| self.in_state(state)));
+        members.sort_by_key(|member| &member.name);
+        members
+    }
+
+    /// Returns the members that have an item in one of the [`LISTS`], and this attribute `service` or none.
+    pub(crate) fn listing<'a>(
+        &'a self,
+        service: Option<&str>,
+        list: &str,
+        item: &str,
+    ) -> impl Iterator<Item = &'a Arc<Member>> {
+        let is_listing = move |member: &&Arc<Member>| {
+            let has_service = match service {
+                Some(service) => member.attributes.has(SERVICE_ATTRIBUTE, service),
+                None => member.attributes.get(SERVICE_ATTRIBUTE).is_none(),
+            };
+            has_service && member.attributes.lists(list, item)
+        };
+        self.find(&Key::item(service, list, item)).filter(is_listing)
+    }
+
+    /// Returns the members that have a name as one of their [labels](Member::labels).
+    pub(crate) fn labelled(&self, name: &str) -> impl Iterator<Item = &Arc<Member>> + use<'_> {
+        let label = dns_label(name);
+        self.find(&Key::Label(label.clone())).filter(move |member| member.labels().contains(&label))
     }
 
     pub(crate) fn local(&self) -> Option<&Arc<Member>> {
-        self.find(Key::Local).find(|member| member.is_self)
+        self.find(&Key::Local).find(|member| member.is_self)
     }
 
     /// Returns the members with this key, and any others whose keys have the same hash.
-    fn find(&self, key: Key<'_>) -> impl Iterator<Item = &Arc<Member>> + use<'_> {
-        let hash = key.hash();
+    fn find<'a>(&'a self, key: &Key<'_>) -> impl Iterator<Item = &'a Arc<Member>> + use<'a> {
+        let hash = key.digest();
         let entries = self.index.range((hash, None)..).take_while(move |(other, _)| *other == hash);
         entries.filter_map(|(_, name)| self.get(name.as_ref()?))
     }
 
     /// Adds a member, or replaces the one with its name.
     pub fn insert(&mut self, member: Arc<Member>) {
-        let name = member.name.clone();
-        let new_keys = keys(&member);
-        let old_keys = self.by_name.insert(name.clone(), member).as_deref().map(keys).unwrap_or_default();
-
-        // Most changes are to the state, and leave the index shared with earlier snapshots.
-        if old_keys != new_keys {
-            self.unindex(&name, old_keys);
-            self.index.extend(new_keys.into_iter().map(|key| (key, Some(name.clone()))));
-        }
+        let old = self.get(&member.name).cloned();
+        self.reindex(&member.name, old.as_deref(), Some(&member));
+        self.by_name.insert(member.name.clone(), member);
     }
 
     /// Removes the member with this name, if there is one.
     pub fn remove(&mut self, name: &NodeName) {
         if let Some(member) = self.by_name.remove(name) {
-            self.unindex(name, keys(&member));
+            self.reindex(name, Some(&member), None);
         }
     }
 
-    fn unindex(&mut self, name: &NodeName, keys: Vec<u64>) {
-        for key in keys {
-            self.index.remove(&(key, Some(name.clone())));
+    /// Updates the counts and the index after a change to one member.
+    fn reindex(&mut self, name: &NodeName, old: Option<&Member>, new: Option<&Member>) {
+        let census = Arc::make_mut(&mut self.census);
+        for (member, step) in [(new, Step::Add), (old, Step::Remove)] {
+            if let Some(member) = member {
+                census.count(member, step);
+            }
+        }
+
+        // Most keys stay, and their part of the index remains shared with earlier snapshots.
+        let [old_keys, new_keys] = [old, new].map(|member| member.map(keys).unwrap_or_default());
+        for key in old_keys.iter().filter(|key| new_keys.binary_search(key).is_err()) {
+            self.index.remove(&(*key, Some(name.clone())));
+        }
+        for key in new_keys.iter().filter(|key| old_keys.binary_search(key).is_err()) {
+            self.index.insert((*key, Some(name.clone())));
         }
     }
 
@@ -145,16 +217,17 @@ impl FromIterator<Arc<Member>> for MemberMap {
     }
 }
 
-impl Key<'_> {
-    fn hash(self) -> u64 {
-        let (kind, text) = match self {
-            Self::Local => (0, ""),
-            Self::Service(name) => (1, name),
-            Self::Label(label) => (2, label),
-        };
-        let mut hasher = DefaultHasher::new();
-        hasher.write(String::from_iter(fold(text)).as_bytes());
-        hasher.finish().wrapping_add(kind)
+impl<'a> Key<'a> {
+    fn service(name: &str) -> Self {
+        Self::Service(name.to_ascii_lowercase())
+    }
+
+    fn item(service: Option<&str>, list: &'a str, item: &str) -> Self {
+        Self::Item { service: service.map(str::to_ascii_lowercase), list, item: item.to_ascii_lowercase() }
+    }
+
+    fn digest(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(self)
     }
 }
 
@@ -168,19 +241,22 @@ pub(crate) fn differences<'a, V: PartialEq>(
     )
 }
 
-/// Returns the hashes of the keys that lead to a member.
+/// Returns the hashes of the keys that lead to a member, in order.
 fn keys(member: &Member) -> Vec<u64> {
-    let keys = member.services().map(Key::Service).chain(labels(member).map(Key::Label));
-    keys.chain(member.is_self.then_some(Key::Local)).map(Key::hash).collect()
-}
+    let mut keys = Vec::from_iter(member.labels().map(Key::Label));
+    keys.extend(member.is_self.then_some(Key::Local));
+    keys.extend((!member.is_up()).then_some(Key::State(member.state)));
+    keys.extend(member.topologies.iter().map(|report| Key::Topology(&report.name)));
+    keys.extend(member.services().map(Key::service));
 
-fn labels(member: &Member) -> [&str; 2] {
-    [member.name.as_str(), member.name.basename()]
-}
+    let service = member.attributes.get(SERVICE_ATTRIBUTE);
+    for list in LISTS {
+        keys.extend(member.attributes.list(list).map(|item| Key::item(service, list, item)));
+    }
 
-/// Turns a name into a DNS label: lower case, with a hyphen for any character other than a letter or digit.
-fn fold(name: &str) -> impl Iterator<Item = char> {
-    name.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' })
+    let mut hashes = Vec::from_iter(keys.iter().map(Key::digest));
+    hashes.sort_unstable();
+    hashes
 }
 
 #[cfg(test)]
@@ -192,14 +268,20 @@ mod tests {
 
     use super::*;
 
-    /// `a.b` and `a-b` have the same hash, but are different services.
+    /// `a.b` and `a-b` have the same DNS label, but are different services.
     const SERVICES: [&str; 4] = ["web", "WEB", "a.b", "a-b"];
 
-    fn member(number: u16, service: &str) -> Arc<Member> {
+    /// The `version` decides the member's state, tags and topology.
+    fn member(number: u16, service: &str, version: usize) -> Arc<Member> {
+        let since = "2026-01-01T00:00:00Z";
+        let report = json!({
+            "name": format!("t{}", version % 5), "connection": (["none", "down"][version / 30]), "since": since,
+            "reason": null, "removed_at": null,
+        });
         let member = json!({
-            "name": format!("n{}@h{number}", number % 7), "self": number == 0, "state": "up", "incarnation": null,
-            "addresses": [], "attributes": { "service": service }, "topologies": [],
-            "since": "2026-01-01T00:00:00Z", "reason": null,
+            "name": format!("n{}@h{number}", number % 7), "self": number == 0, "state": MemberState::ALL[version % 4],
+            "incarnation": null, "addresses": [], "topologies": [report], "since": since, "reason": null,
+            "attributes": { "service": service, "tags": (["x", "y, X,x", "y"][version % 3]) },
         });
         Arc::new(serde_json::from_str(&member.to_string()).unwrap())
     }
@@ -210,23 +292,36 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_index_and_the_differences_agree_with_a_scan(
-            batches in prop::collection::vec(prop::collection::vec((0..600_u16, 0..=SERVICES.len()), 0..40), 1..8),
+        fn the_index_the_counts_and_the_differences_agree_with_a_scan(
+            batches in prop::collection::vec(prop::collection::vec((0..600_u16, 0..=SERVICES.len(), 0..60_usize), 0..40), 1..8),
         ) {
-            let mut map = MemberMap::from_iter((0..500).map(|number| member(number, "web")));
+            let mut map = MemberMap::from_iter((0..500).map(|number| member(number, "web", 1)));
             for batch in batches {
                 let old = map.clone();
-                for (number, service) in batch {
+                for (number, service, version) in batch {
                     match SERVICES.get(service) {
-                        Some(service) => map.insert(member(number, service)),
-                        None => map.remove(&member(number, "").name),
+                        Some(service) => map.insert(member(number, service, version)),
+                        None => map.remove(&member(number, "", 0).name),
                     }
                 }
 
                 for service in SERVICES {
                     let is_instance = |it: &&Arc<Member>| it.attributes.get("service").unwrap().eq_ignore_ascii_case(service);
                     prop_assert_eq!(names(map.instances(service)), names(map.values().filter(is_instance)));
+                    prop_assert_eq!(map.census().service(service).instances, map.instances(service).count());
+                    let tagged = map.instances(service).filter(|it| it.attributes.lists("tags", "x"));
+                    prop_assert_eq!(names(map.listing(Some(service), "tags", "X")), names(tagged));
                 }
+                let topology: TopologyName = "t2".parse().unwrap();
+                let reported = names(map.values().filter(|it| it.topologies[0].name == topology));
+                prop_assert_eq!(map.census().topology(&topology).states.total(), reported.len());
+                prop_assert_eq!(names(map.reported_by(&topology)), reported);
+                for (state, count) in map.census().states().iter() {
+                    prop_assert_eq!(count, map.values().filter(|it| it.state == state).count());
+                }
+                prop_assert_eq!(names(map.not_up().into_iter()), names(map.values().filter(|it| !it.is_up())));
+                // Nothing is left over from earlier versions of the members.
+                prop_assert!(map == map.values().cloned().collect());
                 prop_assert_eq!(names(map.labelled("N3")), names(map.values().filter(|it| it.name.basename() == "n3")));
                 prop_assert_eq!(names(map.labelled("n3-h3")), names(map.values().filter(|it| it.name.host() == "h3")));
                 prop_assert_eq!(map.local(), map.values().find(|it| it.is_self));

@@ -9,7 +9,7 @@ use cluster_types::{SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::{
     event::{Event, EventKind},
-    member::Member,
+    member::{Member, MemberState},
     member_map::MemberMap,
     name_set::NameSet,
     reach::Reach,
@@ -47,6 +47,12 @@ impl Snapshot {
     /// Returns the members that are up, including the local node, in the order of their names.
     pub fn up(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.members.values().filter(|member| member.is_up())
+    }
+
+    /// Returns the number of members that are [up](Self::up), in constant time.
+    #[must_use]
+    pub fn up_count(&self) -> usize {
+        self.members.census().states().of(MemberState::Up)
     }
 
     /// Returns the local node, if the daemon has one.
@@ -110,7 +116,7 @@ impl Snapshot {
     /// Returns the names of all [services](Member::services) with members, in lower case.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
-        self.members.values().flat_map(|member| member.services()).map(str::to_ascii_lowercase).collect()
+        self.members.census().services().map(str::to_owned).collect()
     }
 
     /// Returns whether the nodes of all topologies are known. After a start without saved state, members are
