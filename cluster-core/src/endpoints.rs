@@ -12,16 +12,17 @@
 
 use std::{
     collections::BTreeSet,
+    iter,
     time::{Duration, Instant},
 };
 
 use cluster_types::{
-    INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, Reason, ReasonCode, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE,
-    TopologyName, host_and_port,
+    INACTIVE_ROLES_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE, Reason, ReasonCode, SERVICE_ATTRIBUTE,
+    TAGS_ATTRIBUTE, TopologyName, host_and_port,
 };
 
 use crate::{
-    member::Member,
+    member::{Member, dns_label},
     member_map::differences,
     reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach, SETTLE_TIME},
     service::{Preference, ServiceQuery},
@@ -60,6 +61,15 @@ pub struct Selected<'a> {
     pub is_stale: bool,
     /// Whether the daemon has heard from the sources of the service. If not, there may be further instances.
     pub is_complete: bool,
+}
+
+/// Decides about one member at a time whether a query wants it.
+#[derive(Debug, Clone, Copy)]
+struct Criteria<'a, 'q> {
+    snapshot: &'a Snapshot,
+    instances: Instances<'q>,
+    /// Whether the query's tag is [a role](Instances::is_role).
+    is_role: bool,
 }
 
 /// The instances that could become endpoints, from best to worst.
@@ -175,23 +185,15 @@ impl<'a> Selected<'a> {
         now: Instant,
     ) -> Result<Self, Unknown> {
         let reach = &snapshot.reach;
-        let members = instances.members(snapshot);
+        let members = Vec::from_iter(instances.members(snapshot));
         let tag = instances.tag();
-        let is_role = tag.is_some_and(|tag| is_role(&members, tag));
+        let criteria = Criteria::new(snapshot, instances);
+        let is_role = criteria.is_role;
         let mut groups = Groups::default();
-        for member in &members {
-            if !attributes.iter().all(|(key, value)| member.attributes.has(key, value)) {
-                continue;
-            }
-
-            let is_wanted = match tag {
-                None => true,
-                Some(tag) if is_role => holds_role(snapshot, member, tag),
-                Some(tag) => member.attributes.lists(TAGS_ATTRIBUTE, tag),
-            };
-            if !matches!(instances, Instances::Service { .. }) && member.answers() {
+        for member in members.iter().filter(|member| has_all(member, attributes)) {
+            if criteria.is_first_choice(member) {
                 groups.up.push(member);
-            } else if is_wanted {
+            } else if criteria.is_wanted(member) {
                 groups.add(member, reach);
             }
         }
@@ -242,7 +244,7 @@ impl<'a> Selected<'a> {
     #[must_use]
     pub fn expiry(snapshot: &Snapshot, instances: Instances<'_>, now: Instant) -> Option<Instant> {
         let reach = &snapshot.reach;
-        let members = instances.members(snapshot).into_iter().chain(snapshot.undescribed());
+        let members = instances.members(snapshot).chain(snapshot.undescribed());
         let outages = members.filter_map(|member| reach.outage(member));
         let ends = outages
             .flat_map(|outage| [LOSS_SPREAD_MAX, PANIC_MAX, STALE_MAX].map(|time| outage.since + time));
@@ -253,20 +255,14 @@ impl<'a> Selected<'a> {
     /// for all services. The cost depends on how much has changed, not on the number of members.
     #[must_use]
     pub fn changed_services(old: &Snapshot, new: &Snapshot) -> Option<BTreeSet<String>> {
-        if conditions(old) != conditions(new) {
+        // Any query may prefer the instances that share one of the local node's attributes.
+        let [old_attributes, new_attributes] = [old, new].map(|it| it.local().map(|local| &local.attributes));
+        if old_attributes != new_attributes {
             return None;
         }
 
-        let changed = old
-            .members
-            .differences(&new.members)
-            .chain(old.unconfirmed.differences(&new.unconfirmed))
-            .chain(differences(&old.reach.outages, &new.reach.outages))
-            .chain(old.reach.contested.differences(&new.reach.contested))
-            .chain(old.reach.last_resort.differences(&new.reach.last_resort));
-
         let mut services = BTreeSet::new();
-        for name in changed {
+        for name in Self::changed_members(old, new)? {
             for snapshot in [old, new] {
                 let Some(member) = snapshot.members.get(name) else { continue };
                 // These members don't show which services they belong to.
@@ -279,17 +275,36 @@ impl<'a> Selected<'a> {
         Some(services)
     }
 
+    /// Returns the members whose standing as an endpoint may differ between two snapshots, some of them more than once, or
+    /// `None` if that goes for all members. The cost depends on how much has changed.
+    #[must_use]
+    pub fn changed_members<'s>(
+        old: &'s Snapshot,
+        new: &'s Snapshot,
+    ) -> Option<impl Iterator<Item = &'s NodeName>> {
+        if conditions(old) != conditions(new) {
+            return None;
+        }
+
+        let changed = old
+            .members
+            .differences(&new.members)
+            .chain(old.unconfirmed.differences(&new.unconfirmed))
+            .chain(differences(&old.reach.outages, &new.reach.outages))
+            .chain(old.reach.contested.differences(&new.reach.contested))
+            .chain(old.reach.last_resort.differences(&new.reach.last_resort));
+        Some(changed)
+    }
+
     /// Leaves out the unreachable addresses, unless that would empty a service.
     fn with_addresses(snapshot: &Snapshot, mut members: Vec<&'a Member>, is_role: bool) -> Self {
         members.sort_by_key(|member| &member.name);
         let mut selected = Self::default();
         for member in &members {
-            let working =
-                Vec::from_iter(addresses(member).into_iter().filter(|it| !member.is_unreachable_at(it)));
+            let working = working_addresses(member);
             if !working.is_empty() {
                 selected.endpoints.push((member, working));
-                selected.is_stale |= snapshot.unconfirmed.contains(&member.name)
-                    || snapshot.reach.outage(member).is_some_and(|it| it.kind != OutageKind::Recovering);
+                selected.is_stale |= is_stale(snapshot, member);
             }
         }
 
@@ -307,25 +322,37 @@ fn conditions(snapshot: &Snapshot) -> impl PartialEq {
     let sources =
         snapshot.topologies.iter().map(|(name, status)| (name, status.answered, status.includes_self));
     let contact = (reaches_remote, reaches_nearby, cut_off_at, connected_at);
-    // Any query may prefer the instances that share one of these.
-    let own_attributes = snapshot.local().map(|local| &local.attributes);
-    (
-        Vec::from_iter(sources),
-        unjoined,
-        contact,
-        own_attributes,
-        snapshot.is_isolated,
-        is_alone_since_start(snapshot),
-    )
+    (Vec::from_iter(sources), unjoined, contact, snapshot.is_isolated, is_alone_since_start(snapshot))
 }
 
 /// Whether the daemon has yet to make contact, and no member other than its own node is up.
 fn is_alone_since_start(snapshot: &Snapshot) -> bool {
-    snapshot.reach.connected_at.is_none() && snapshot.up().all(|member| member.is_self)
+    let is_local_up = || snapshot.local().is_some_and(|local| local.is_up());
+    snapshot.reach.connected_at.is_none() && snapshot.up_count() == usize::from(is_local_up())
+}
+
+fn is_bare_local(member: &Member) -> bool {
+    member.is_self && has_no_service(member)
 }
 
 fn has_no_service(member: &Member) -> bool {
     member.attributes.get(SERVICE_ATTRIBUTE).is_none()
+}
+
+fn has_all(member: &Member, attributes: &[(String, String)]) -> bool {
+    attributes.iter().all(|(key, value)| member.attributes.has(key, value))
+}
+
+/// Whether the daemon has no current evidence that an endpoint works.
+fn is_stale(snapshot: &Snapshot, member: &Member) -> bool {
+    snapshot.unconfirmed.contains(&member.name)
+        || snapshot.reach.outage(member).is_some_and(|it| it.kind != OutageKind::Recovering)
+}
+
+fn working_addresses(member: &Member) -> Vec<&str> {
+    let mut addresses = addresses(member);
+    addresses.retain(|address| !member.is_unreachable_at(address));
+    addresses
 }
 
 /// Returns a member's addresses, first those with a port. So A records, SRV records and the API name the same one.
@@ -350,18 +377,25 @@ fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
     codes.any(|code| code == ReasonCode::Missing)
 }
 
-/// Whether a name must be treated as a role among the instances of a service.
-///
-/// It is one if any instance has it configured, even if none holds it. Otherwise, a leftover tag would act as a primary.
-///
-/// A name that no instance has also counts as a role, once any of them has been up. Its holder may have just given it
-/// up, as a primary does when it's cut off. Treating it as a tag could yield an error, and proxies would then keep the
-/// former holder.
-fn is_role(instances: &[&Member], name: &str) -> bool {
-    let is_listed_in = |key| instances.iter().any(|member| member.attributes.lists(key, name));
-    is_listed_in(ROLES_ATTRIBUTE)
-        || is_listed_in(INACTIVE_ROLES_ATTRIBUTE)
-        || (!is_listed_in(TAGS_ATTRIBUTE) && instances.iter().any(|member| member.has_been_up()))
+impl<'a, 'q> Criteria<'a, 'q> {
+    fn new(snapshot: &'a Snapshot, instances: Instances<'q>) -> Self {
+        Self { snapshot, instances, is_role: instances.is_role(snapshot) }
+    }
+
+    /// Whether an instance is one of those that are chosen whenever there are any.
+    fn is_first_choice(self, member: &Member) -> bool {
+        let is_peer = !matches!(self.instances, Instances::Service { .. }) && member.answers();
+        is_peer || (member.is_up() && self.snapshot.reach.outage(member).is_none() && self.is_wanted(member))
+    }
+
+    /// Whether an instance has the query's tag or role.
+    fn is_wanted(self, member: &Member) -> bool {
+        match self.instances.tag() {
+            None => true,
+            Some(role) if self.is_role => holds_role(self.snapshot, member, role),
+            Some(tag) => member.attributes.lists(TAGS_ATTRIBUTE, tag),
+        }
+    }
 }
 
 /// Whether a member has a role, and the daemon has no reason to doubt that it still does.
@@ -374,9 +408,9 @@ fn holds_role(snapshot: &Snapshot, member: &Member, role: &str) -> bool {
 }
 
 impl<'a> Groups<'a> {
+    /// Adds an instance that isn't up.
     fn add(&mut self, member: &'a Member, reach: &Reach) {
         match reach.outage(member) {
-            None if member.is_up() => self.up.push(member),
             None if reach.last_resort.contains(&member.name) => self.terminating.push(member),
             Some(outage) if outage.kind == OutageKind::Recovering => self.recovering.push(member),
             Some(outage) if member.has_been_up() => self.lost.push((member, outage)),
@@ -424,19 +458,56 @@ impl<'a> Instances<'a> {
     }
 
     /// Returns the instances, with any tags and in any state.
-    fn members(self, snapshot: &Snapshot) -> Vec<&Member> {
+    fn members<'s: 'a>(self, snapshot: &'s Snapshot) -> Box<dyn Iterator<Item = &'s Member> + 'a> {
         let service = match self {
-            Self::Node(label) => return snapshot.members.labelled(label).map(AsRef::as_ref).collect(),
+            Self::Node(label) => return Box::new(snapshot.members.labelled(label).map(AsRef::as_ref)),
             Self::Service { name, .. } | Self::Peers(name) => name,
         };
 
-        // Without a service, the local node belongs to the topologies that announce or list it.
-        let is_bare_local = |member: &Member| member.is_self && has_no_service(member);
-        let is_included =
-            snapshot.topologies.iter().any(|(name, it)| it.includes_self && self.is_named(name));
-        let local = snapshot.local().filter(|local| is_included && is_bare_local(local));
+        let local = snapshot.local().filter(|local| is_bare_local(local) && self.includes(snapshot, local));
         let others = snapshot.members.instances(service).filter(|member| !is_bare_local(member));
-        others.chain(local).map(AsRef::as_ref).collect()
+        Box::new(others.chain(local).map(AsRef::as_ref))
+    }
+
+    /// Returns the instances that have the query's tag in an attribute, such as [`ROLES_ATTRIBUTE`].
+    fn listing<'s: 'a>(
+        self,
+        snapshot: &'s Snapshot,
+        list: &'a str,
+    ) -> Box<dyn Iterator<Item = &'s Member> + 'a> {
+        let Self::Service { name, tag: Some(tag) } = self else { return Box::new(iter::empty()) };
+        let declared = snapshot.members.listing(Some(name), list, tag);
+        let others = snapshot.members.listing(None, list, tag).filter(move |it| self.includes(snapshot, it));
+        Box::new(declared.chain(others).map(AsRef::as_ref))
+    }
+
+    /// Whether a member is one of the instances, with any tags and in any state.
+    fn includes(self, snapshot: &Snapshot, member: &Member) -> bool {
+        match self {
+            Self::Node(label) => member.labels().contains(&dns_label(label)),
+            // Without a service, the local node belongs to the topologies that announce or list it.
+            Self::Service { .. } | Self::Peers(_) if is_bare_local(member) => {
+                snapshot.topologies.iter().any(|(name, it)| it.includes_self && self.is_named(name))
+            }
+            Self::Service { name, .. } | Self::Peers(name) => {
+                member.services().any(|service| service.eq_ignore_ascii_case(name))
+            }
+        }
+    }
+
+    /// Whether the query has a tag that must be treated as a role.
+    ///
+    /// It is one if any instance has it configured, even if none holds it. Otherwise, a leftover tag would act as a primary.
+    ///
+    /// A name that no instance has also counts as a role, once any of them has been up. Its holder may have just given it
+    /// up, as a primary does when it's cut off. Treating it as a tag could yield an error, and proxies would then keep the
+    /// former holder.
+    fn is_role(self, snapshot: &Snapshot) -> bool {
+        let is_listed_in = |list| self.listing(snapshot, list).next().is_some();
+        self.tag().is_some()
+            && (is_listed_in(ROLES_ATTRIBUTE)
+                || is_listed_in(INACTIVE_ROLES_ATTRIBUTE)
+                || (!is_listed_in(TAGS_ATTRIBUTE) && self.members(snapshot).any(Member::has_been_up)))
     }
 
     fn is_named(self, topology: &TopologyName) -> bool {
