@@ -63,6 +63,24 @@ pub struct Selected<'a> {
     pub is_complete: bool,
 }
 
+/// How many endpoints a service has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EndpointCount {
+    /// The length of [`Selected::endpoints`].
+    pub endpoints: usize,
+    /// See [`Selected::is_stale`].
+    pub is_stale: bool,
+}
+
+/// The selection of a daemon that has settled, in which each member's standing depends on that member alone.
+///
+/// As long as it finds any endpoint, [`Selected::new`] has exactly the same ones, and time alone doesn't change them. So a
+/// cache only has to look at the [members that have changed](Selected::changed_members). Without any, it says nothing: the
+/// fallbacks apply.
+#[derive(Debug, Clone, Copy)]
+pub struct SteadyState<'a, 'q>(Criteria<'a, 'q>);
+
 /// Decides about one member at a time whether a query wants it.
 #[derive(Debug, Clone, Copy)]
 struct Criteria<'a, 'q> {
@@ -178,7 +196,50 @@ impl<'a> Selected<'a> {
         }
     }
 
+    /// Counts a service's endpoints. Usually, that takes constant time.
+    ///
+    /// # Errors
+    /// The endpoints are [`Unknown`].
+    pub fn count(snapshot: &Snapshot, service: &str, now: Instant) -> Result<EndpointCount, Unknown> {
+        let instances = Instances::Service { name: service, tag: None };
+        // A member that is up has no outage, so only an unconfirmed one could be stale.
+        if snapshot.unconfirmed.is_empty()
+            && let Some(steady) = SteadyState::new(snapshot, instances, now)
+        {
+            let has_local = snapshot.local().is_some_and(|local| steady.addresses(local).is_some());
+            let endpoints = snapshot.members.census().service(service).working + usize::from(has_local);
+            if endpoints > 0 {
+                return Ok(EndpointCount { endpoints, is_stale: false });
+            }
+        }
+
+        let Selected { endpoints, is_stale, .. } = Selected::new(snapshot, instances, now)?;
+        Ok(EndpointCount { endpoints: endpoints.len(), is_stale })
+    }
+
     fn select(
+        snapshot: &'a Snapshot,
+        instances: Instances<'_>,
+        attributes: &[(String, String)],
+        now: Instant,
+    ) -> Result<Self, Unknown> {
+        // This shortcut doesn't read the instances that lack the query's tag.
+        let has_all_sources = snapshot.is_complete() && snapshot.reach.unjoined.is_empty();
+        if has_all_sources && let Some(steady) = SteadyState::new(snapshot, instances, now) {
+            let mut selected = Self { is_complete: true, ..Self::default() };
+            for (member, addresses) in steady.endpoints().filter(|(member, _)| has_all(member, attributes)) {
+                selected.is_stale |= steady.is_stale(member);
+                selected.endpoints.push((member, addresses));
+            }
+            if !selected.endpoints.is_empty() {
+                selected.endpoints.sort_by_key(|(member, _)| &member.name);
+                return Ok(selected);
+            }
+        }
+        Self::with_fallbacks(snapshot, instances, attributes, now)
+    }
+
+    fn with_fallbacks(
         snapshot: &'a Snapshot,
         instances: Instances<'_>,
         attributes: &[(String, String)],
@@ -375,6 +436,55 @@ fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
     let mut codes =
         member.topologies.iter().filter_map(|topology| topology.reason.as_ref().and_then(Reason::code));
     codes.any(|code| code == ReasonCode::Missing)
+}
+
+impl<'a: 'q, 'q> SteadyState<'a, 'q> {
+    /// Returns `None` just after a start or an isolation, when more members may be about to answer.
+    #[must_use]
+    pub fn new(snapshot: &'a Snapshot, instances: Instances<'q>, now: Instant) -> Option<Self> {
+        let is_steady = !snapshot.reach.is_settling(now) && !is_alone_since_start(snapshot);
+        is_steady.then(|| Self(Criteria::new(snapshot, instances)))
+    }
+
+    /// Whether the query's tag is a role. When this changes, so may the standing of every instance.
+    #[must_use]
+    pub fn is_role(self) -> bool {
+        self.0.is_role
+    }
+
+    /// Returns the endpoints with their addresses, in no particular order.
+    pub fn endpoints(self) -> impl Iterator<Item = (&'a Member, Vec<&'a str>)> + use<'a, 'q> {
+        let Criteria { snapshot, instances, is_role } = self.0;
+        let candidates = match instances.tag() {
+            None => instances.members(snapshot),
+            Some(_) if is_role => instances.listing(snapshot, ROLES_ATTRIBUTE),
+            Some(_) => instances.listing(snapshot, TAGS_ATTRIBUTE),
+        };
+        candidates.filter_map(move |member| Some((member, self.instance_addresses(member)?)))
+    }
+
+    /// Returns a member's usable addresses in the order of preference, if it's an endpoint.
+    #[must_use]
+    pub fn addresses(self, member: &Member) -> Option<Vec<&str>> {
+        if !self.0.instances.includes(self.0.snapshot, member) {
+            return None;
+        }
+        self.instance_addresses(member)
+    }
+
+    /// Whether the daemon has no current evidence that an endpoint works.
+    #[must_use]
+    pub fn is_stale(self, endpoint: &Member) -> bool {
+        is_stale(self.0.snapshot, endpoint)
+    }
+
+    fn instance_addresses(self, instance: &Member) -> Option<Vec<&str>> {
+        if !self.0.is_first_choice(instance) {
+            return None;
+        }
+        let addresses = working_addresses(instance);
+        (!addresses.is_empty()).then_some(addresses)
+    }
 }
 
 impl<'a, 'q> Criteria<'a, 'q> {

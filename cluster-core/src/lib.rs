@@ -66,7 +66,7 @@ pub use self::member::{Origins, SavedDrain, SavedEvidence};
 pub use self::{
     census::{Census, ServiceCounts, StateCounts, TopologyCounts},
     cursor::{Cursor, CursorError, Epoch},
-    endpoints::{Instances, Selected},
+    endpoints::{EndpointCount, Instances, Selected, SteadyState},
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},

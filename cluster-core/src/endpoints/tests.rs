@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use super::{Instances, Selected};
+use super::{EndpointCount, Instances, Selected};
 use crate::{
     Backoff,
     Liveness::{self, Frozen, Stopped, Unreachable},
@@ -150,6 +150,7 @@ impl Daemon {
             Vec::from_iter(hosts.chain(marks.into_iter().flatten())).join(" ")
         };
         assert_eq!(select(&snapshot, self.now.instant), expected);
+        check_shortcuts(&snapshot, instances, self.now.instant);
 
         // A stream that has been asleep since the last check must have been woken if its list differs.
         if let Some((old, then)) = &self.checked
@@ -164,6 +165,23 @@ impl Daemon {
         }
         self.checked = Some((snapshot, self.now.instant));
         self
+    }
+}
+
+/// Checks that the shortcuts of the steady state give what the full rules do.
+#[track_caller]
+fn check_shortcuts(snapshot: &Snapshot, instances: Instances<'_>, now: Instant) {
+    let parts = |selected| {
+        let Selected { endpoints, is_stale, is_complete } = selected;
+        (endpoints, is_stale, is_complete)
+    };
+    let expected = Selected::with_fallbacks(snapshot, instances, &[], now).map(parts);
+    assert_eq!(Selected::new(snapshot, instances, now).map(parts), expected);
+
+    if let Instances::Service { name, tag: None } = instances {
+        let count =
+            expected.map(|(endpoints, is_stale, _)| EndpointCount { endpoints: endpoints.len(), is_stale });
+        assert_eq!(Selected::count(snapshot, name, now), count);
     }
 }
 
