@@ -7,8 +7,8 @@
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
 use cluster_types::{
-    Node, NodeName, Now, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, TopologyName, host_and_port,
-    is_loopback_host,
+    Node, NodeName, Now, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName,
+    host_and_port, is_loopback_host,
 };
 use tracing::debug;
 
@@ -398,16 +398,20 @@ impl Membership {
     /// A member stays `up` for a few seconds while its daemon restarts, and can't withdraw a role in that time. One whose
     /// daemon runs answers at once, so a role that several instances share is not affected.
     fn contest_roles(&mut self, claimant: &Member) {
+        // Only the failure detector can get a confirmation.
+        if !self.topologies.values().any(|topology| topology.spec.uses_failure_detector) {
+            return;
+        }
+
+        let service = claimant.attributes.get(SERVICE_ATTRIBUTE);
         let old = self.members.get(&claimant.name).filter(|old| old.is_up());
         for role in claimant.attributes.list(ROLES_ATTRIBUTE) {
             if old.is_some_and(|old| old.attributes.lists(ROLES_ATTRIBUTE, role)) {
                 continue;
             }
-            for holder in self.members.values() {
+            for holder in self.members.listing(service, ROLES_ATTRIBUTE, role) {
                 let name = &holder.name;
                 let is_rival = *name != claimant.name
-                    && holder.attributes.lists(ROLES_ATTRIBUTE, role)
-                    && holder.has_same_service(claimant)
                     && self.records.get(name).is_some_and(|record| record.probe().answers());
                 if is_rival && !self.overview.reach.contested.contains(name) {
                     debug!(node = %name, role, "role contested");
