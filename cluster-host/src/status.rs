@@ -6,7 +6,6 @@ pub(crate) mod holds;
 mod hooks;
 mod plugins;
 mod readiness;
-mod services;
 
 pub(crate) use self::{
     counters::Counters,
@@ -17,5 +16,4 @@ pub(crate) use self::{
     hooks::HookStatuses,
     plugins::plugin_list,
     readiness::{ReadinessCheck, ReadinessInputs},
-    services::by_service,
 };

@@ -9,21 +9,17 @@
 //! ([`COUNTER_NAME_BYTES_MAX`]).
 
 mod exposition;
-mod topology_view;
+mod member_hashes;
 
-use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
-use cluster_core::{Health, Instances, MissingCause, MissingNode, Selected, Snapshot};
+use cluster_core::{Health, MissingCause, MissingNode, Selected, Snapshot, TopologyName};
 
-use self::{
-    exposition::{Exposition, float},
-    topology_view::{StateCounts, TopologyGauges},
-};
+use self::exposition::{Exposition, float};
+pub(super) use self::member_hashes::MemberHashes;
 use super::Backend;
-use crate::{
-    clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth, status::by_service,
-};
+use crate::{clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth};
 
 /// The content type of [`exposition`]'s output.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -41,7 +37,7 @@ const HEALTHS: [Health; 5] =
 ///
 /// # Errors
 /// Fails if a name is invalid, which would be a bug.
-pub(crate) fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Error> {
+pub(super) fn exposition(backend: &dyn Backend, hashes: &MemberHashes) -> Result<String, prometheus::Error> {
     let (_, snapshot) = backend.log().snapshot();
     let mut topologies = backend.topologies();
     topologies.truncate(TOPOLOGIES_MAX);
@@ -49,7 +45,8 @@ pub(crate) fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Er
     add_daemon(&mut metrics, backend);
     add_members(&mut metrics, backend, &snapshot);
     add_services(&mut metrics, backend, &snapshot);
-    add_topologies(&mut metrics, backend, &snapshot, &topologies);
+    add_topology_members(&mut metrics, backend, &snapshot, hashes.of(&snapshot, &topologies));
+    add_topologies(&mut metrics, &topologies);
     add_discovery(&mut metrics, &topologies);
     add_counters(&mut metrics, &topologies);
     add_events(&mut metrics, backend);
@@ -121,8 +118,8 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
 }
 
 fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
-    let counts = StateCounts::of(snapshot.members.values().map(AsRef::as_ref));
-    let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count)));
+    let counts = snapshot.members.census().states();
+    let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count as u64)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
     let is_held = node.as_ref().is_some_and(|node| node.evidence.held || backend.machine_hold().is_some());
@@ -147,19 +144,19 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
 }
 
 fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
-    let (cluster, services) = (backend.counters().cluster.as_str(), by_service(snapshot.members.values()));
+    let cluster = backend.counters().cluster.as_str();
+    let census = snapshot.members.census();
     let mut samples = Vec::new();
-    for (name, instances) in services.iter().take(TOPOLOGIES_MAX) {
-        for (state, count) in StateCounts::of(instances.iter().copied()).iter() {
-            samples
-                .push(([("cluster", cluster), ("service", name), ("state", state.as_str())], float(count)));
+    for (name, instances) in census.declared_services().take(TOPOLOGIES_MAX) {
+        for (state, count) in instances.iter() {
+            let labels = [("cluster", cluster), ("service", name), ("state", state.as_str())];
+            samples.push((labels, float(count as u64)));
         }
     }
     metrics.gauge("cluster_service_instances", "Members with the attribute service, by state.", samples);
-    let names = snapshot.services();
-    let samples = names.iter().take(TOPOLOGIES_MAX).map(|name| {
-        let selected = Selected::new(snapshot, Instances::Service { name, tag: None }, clock::now().instant);
-        ([("cluster", cluster), ("service", name.as_str())], selected.map_or(true, |it| it.is_stale))
+    let samples = census.services().take(TOPOLOGIES_MAX).map(|name| {
+        let count = Selected::count(snapshot, name, clock::now().instant);
+        ([("cluster", cluster), ("service", name)], count.map_or(true, |it| it.is_stale))
     });
     metrics.gauge(
         "cluster_service_stale",
@@ -168,22 +165,20 @@ fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snap
     );
 }
 
-fn add_topologies(
+fn add_topology_members(
     metrics: &mut Exposition,
     backend: &dyn Backend,
     snapshot: &Snapshot,
-    topologies: &[Topology],
+    topologies: BTreeMap<&TopologyName, u64>,
 ) {
     let cluster = backend.counters().cluster.as_str();
     let mut members = Vec::new();
     let mut hashes = Vec::new();
-    for (name, view) in TopologyGauges::all(snapshot, topologies) {
-        let name = name.as_str();
-        let states = view.counts.iter();
-        members.extend(
-            states.map(|(state, count)| ([("topology", name), ("state", state.as_str())], float(count))),
-        );
-        hashes.push(([("cluster", cluster), ("topology", name)], float(view.hash())));
+    for (name, hash) in topologies {
+        for (state, count) in snapshot.members.census().topology(name).states.iter() {
+            members.push(([("topology", name.as_str()), ("state", state.as_str())], float(count as u64)));
+        }
+        hashes.push(([("cluster", cluster), ("topology", name.as_str())], float(hash)));
     }
     metrics.gauge(
         "cluster_topology_members",
@@ -195,6 +190,9 @@ fn add_topologies(
         "Hash that is the same on all nodes that see the same members up in a topology.",
         hashes,
     );
+}
+
+fn add_topologies(metrics: &mut Exposition, topologies: &[Topology]) {
     let health = topologies.iter().flat_map(|topology| {
         let of = |health: Health| {
             (

@@ -37,6 +37,8 @@ struct Probes {
     controller: SharedCall<bool>,
     #[cfg(feature = "metrics")]
     scrape: SharedCall<Result<Bytes, Problem>>,
+    #[cfg(feature = "metrics")]
+    hashes: Arc<super::metrics::MemberHashes>,
 }
 
 /// Serves only the probes and metrics until `shutdown` completes. At the connection limit, a new connection replaces
@@ -74,12 +76,14 @@ async fn ready(State(probes): State<Probes>) -> Result<Response, Problem> {
 }
 
 #[cfg(feature = "metrics")]
-async fn exposition(State(Probes { backend, scrape, .. }): State<Probes>) -> Result<Response, Problem> {
+async fn exposition(
+    State(Probes { backend, scrape, hashes, .. }): State<Probes>,
+) -> Result<Response, Problem> {
     use super::metrics;
 
     // In a large cluster this takes milliseconds, during which the server must keep accepting other clients.
     let render = async {
-        let rendering = tokio::task::spawn_blocking(move || metrics::exposition(&*backend));
+        let rendering = tokio::task::spawn_blocking(move || metrics::exposition(&*backend, &hashes));
         rendering.await.map_err(internal)?.map(Bytes::from).map_err(internal)
     };
     let text = scrape.get(clock::now().instant, render).await.map_err(internal)??;
@@ -98,6 +102,8 @@ impl Probes {
             controller: SharedCall::default(),
             #[cfg(feature = "metrics")]
             scrape: SharedCall::default(),
+            #[cfg(feature = "metrics")]
+            hashes: Arc::default(),
         }
     }
 

@@ -9,7 +9,8 @@ use std::{
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Instances, Member, NodeName, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
+    Health, Member, MemberState, NodeName, Obstacle, Reason, ReasonCode, SERVICE_ATTRIBUTE, Selected,
+    Snapshot, TopologyName,
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
@@ -22,7 +23,7 @@ use super::backend::Backend;
 use crate::{
     clock,
     net::{Interfaces, host_and_port, is_loopback_host},
-    status::{PluginUse, by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
+    status::{PluginUse, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
 
@@ -91,18 +92,23 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
 
 pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {
     let now = clock::now().instant;
-    let mut services = Vec::new();
+    let mut not_up = BTreeMap::<_, Vec<NodeName>>::new();
+    for member in snapshot.members.not_up() {
+        if let Some(service) = member.attributes.get(SERVICE_ATTRIBUTE) {
+            not_up.entry(service.to_ascii_lowercase()).or_default().push(member.name.clone());
+        }
+    }
 
-    for (name, instances) in by_service(snapshot.members.values()) {
-        let selected = Selected::new(snapshot, Instances::Service { name: &name, tag: None }, now).ok();
-        let not_up = Vec::from_iter(instances.iter().filter(|it| !it.is_up()).map(|it| it.name.clone()));
+    let mut services = Vec::new();
+    for (name, instances) in snapshot.members.census().declared_services() {
+        let count = Selected::count(snapshot, name, now).ok();
         services.push(
             Service::builder()
-                .up(instances.len() - not_up.len())
-                .not_up(not_up)
-                .endpoints(selected.as_ref().map(|it| it.endpoints.len()))
-                .stale(selected.is_some_and(|it| it.is_stale))
-                .name(name)
+                .up(instances.of(MemberState::Up))
+                .not_up(not_up.remove(name).unwrap_or_default())
+                .endpoints(count.map(|it| it.endpoints))
+                .stale(count.is_some_and(|it| it.is_stale))
+                .name(name.to_owned())
                 .build(),
         );
     }
@@ -253,7 +259,8 @@ impl Checks {
             self.add(Check::warn("isolated", "no other member answers", fix));
         }
 
-        let mut others = Vec::from_iter(snapshot.members.values().filter(|it| !it.is_self && !it.is_up()));
+        let mut others = snapshot.members.not_up();
+        others.retain(|member| !member.is_self);
         if is_machine_held {
             // One warning covers all of this machine's services.
             let hosts = Interfaces::read().hosts;

@@ -1,7 +1,6 @@
 //! A handle for querying and controlling a running host from any task.
 
 use std::{
-    collections::BTreeMap,
     io,
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -9,7 +8,7 @@ use std::{
 };
 
 use cluster_client::{Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
-use cluster_core::{Event, NodeName, Snapshot, Start, Subscription, TopologyName};
+use cluster_core::{Event, NodeName, Snapshot, Start, Subscription};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use libcluster_engine::{EngineHandle, UpdateError};
@@ -155,10 +154,6 @@ impl HostHandle {
     #[must_use]
     pub(crate) fn topologies(&self) -> Vec<Topology> {
         let snapshot = self.members();
-        let mut members: BTreeMap<&TopologyName, u64> = BTreeMap::new();
-        for topology in snapshot.members.values().flat_map(|member| member.topologies.iter()) {
-            *members.entry(&topology.name).or_default() += 1;
-        }
         let stats = self.engine.topologies().into_iter();
         let topologies = stats.filter_map(|(name, stats)| {
             let unwatched = snapshot.unwatched.iter().filter_map(|node| snapshot.members.get(node));
@@ -172,7 +167,7 @@ impl HostHandle {
                     .connector(stats.connector)
                     .connector_isolation(stats.connector_isolation)
                     .status(snapshot.topologies.get(&name)?.as_ref().clone())
-                    .members(members.get(&name).copied().unwrap_or_default())
+                    .members(snapshot.members.census().topology(&name).states.total() as u64)
                     .unwatched(unwatched.take(UNWATCHED_MAX).map(|member| member.name.clone()).collect())
                     .counters(stats.counters)
                     .restarts(stats.restarts)

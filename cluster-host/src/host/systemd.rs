@@ -153,7 +153,7 @@ async fn send(socket: &SocketAddr, message: &str) -> io::Result<()> {
 
 /// Summarizes the cluster's state in one line.
 fn status_line(snapshot: &Snapshot) -> String {
-    let up = snapshot.up().count();
+    let up = snapshot.up_count();
     let mut line = format!("{up} of {} members up", snapshot.members.len());
     let unhealthy = snapshot.topologies.iter().filter(|(_, status)| status.health != Health::Running);
     for (index, (name, status)) in unhealthy.clone().take(TOPOLOGIES_MAX).enumerate() {

@@ -111,11 +111,7 @@ impl ReadinessCheck {
         // After the host or a connector restarts, a member's state can be unconfirmed. Such a member doesn't help the
         // host become ready, but a host that was already ready stays ready.
         let snapshot = inputs.snapshot;
-        let mut members_up = if state.reached {
-            snapshot.up().count()
-        } else {
-            snapshot.confirmed_up().filter(|member| is_certain(member)).count()
-        };
+        let mut members_up = if state.reached { snapshot.up_count() } else { confirmed_count(snapshot) };
 
         // The source may be waiting for this very answer before it lists the local node as ready.
         let local = inputs.node.and_then(|name| snapshot.members.get(name));
@@ -148,8 +144,10 @@ impl ReadinessCheck {
     }
 }
 
-fn is_certain(member: &Member) -> bool {
-    member.is_self || member.topologies.iter().any(|report| report.connection.is_certain())
+/// Returns the number of members that are connected and not unconfirmed.
+fn confirmed_count(snapshot: &Snapshot) -> usize {
+    let unconfirmed = snapshot.unconfirmed.iter().filter_map(|name| snapshot.members.get(name));
+    snapshot.members.census().connected() - unconfirmed.filter(|member| member.is_connected()).count()
 }
 
 /// Returns why the local node isn't serving. Its own reason isn't used, because that may contain names and addresses.

@@ -39,7 +39,7 @@ fn full() -> FakeHost {
 
 fn exposed(fake: &FakeHost) -> String {
     let resident = format!("process_resident_memory_bytes {}", resident_bytes().unwrap());
-    let text = exposition(fake).unwrap();
+    let text = exposition(fake, &MemberHashes::default()).unwrap();
     let lines = text.lines().map(|line| {
         let is_memory = line.starts_with("process_resident_memory_bytes ");
         assert!(!is_memory || resident.len().abs_diff(line.len()) < 3, "{line}, expected about {resident}");
@@ -79,15 +79,13 @@ fn invalid_counter_names_of_plugins_are_rejected() {
     }
 }
 
-/// The hash is the beginning of the output of `sha256sum`.
+/// The hash is the beginning of the output of `sha256sum`. Each scrape here finds the hashes of the one before.
 #[test]
 fn hash_is_the_sha256_of_the_names_that_are_up() {
     let mut mesh = [topology()];
     mesh[0].name = "mesh".parse().unwrap();
-    let hash = |members: Vec<cluster_core::Member>| {
-        let (_, view) = TopologyGauges::all(&snapshot(1, members), &mesh).pop_first().unwrap();
-        view.hash()
-    };
+    let hashes = MemberHashes::default();
+    let hash = |members: Vec<cluster_core::Member>| hashes.of(&snapshot(1, members), &mesh)[&mesh[0].name];
     let connected = |name: &str, state, connection| reported_member(name, state, "mesh", connection);
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;
@@ -101,6 +99,11 @@ fn hash_is_the_sha256_of_the_names_that_are_up() {
     assert_eq!(hash(vec![lost, this.clone(), other(cluster_core::ConnectionState::Up)]), expected);
     let elsewhere = bare_member("d@h", MemberState::Up);
     assert_eq!(hash(vec![elsewhere, this.clone(), other(cluster_core::ConnectionState::Up)]), expected);
+    let successor = connected("e@h", MemberState::Up, cluster_core::ConnectionState::Up);
+    for changed in [vec![this.clone(), successor], vec![other(cluster_core::ConnectionState::Up)]] {
+        assert_ne!(hash(changed), expected);
+        assert_eq!(hash(vec![this.clone(), other(cluster_core::ConnectionState::Up)]), expected);
+    }
     assert_ne!(hash(vec![this, other(cluster_core::ConnectionState::Down)]), expected);
     assert!(expected < 1 << 48, "a float has 53 bits");
 }
