@@ -1,21 +1,46 @@
 //! Filters member lists and event streams. A stream's client also receives the event that makes a member stop matching,
 //! so that it can keep its own copy of the matching members.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use cluster_client::MemberFilter;
 use cluster_core::{
-    Cursor, Delivery, Event, EventKind, EventLog, Member, MemberMap, NodeName, SERVICE_ATTRIBUTE, Snapshot,
-    Start,
+    Cursor, Delivery, Event, EventKind, EventLog, Member, MemberMap, MemberState, NodeName,
+    SERVICE_ATTRIBUTE, Snapshot, Start,
 };
 
-/// Returns the members that match a filter. If it names a service, only that service's instances are looked at.
-pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &MemberFilter) -> Vec<&'a Arc<Member>> {
-    let matches = |member: &&Arc<Member>| filter.matches(member);
-    match filter.attributes.iter().find(|(key, _)| key == SERVICE_ATTRIBUTE) {
-        Some((_, service)) => snapshot.members.instances(service).filter(matches).collect(),
-        None => snapshot.members.values().filter(matches).collect(),
+/// Some members that include all those that match a filter.
+type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Member>> + 'a>;
+
+/// Returns the members that match a filter, in the order of their names. It only looks at those in the filter's service,
+/// topology or states, whichever are the fewest.
+pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &'a MemberFilter) -> Vec<&'a Arc<Member>> {
+    let members = &snapshot.members;
+    let census = members.census();
+    let mut choices: Vec<(usize, Candidates<'a>)> = vec![(members.len(), Box::new(members.values()))];
+
+    for (_, service) in filter.attributes.iter().filter(|(key, _)| key == SERVICE_ATTRIBUTE) {
+        choices.push((census.service(service).instances, Box::new(members.instances(service))));
     }
+    for topology in &filter.topologies {
+        let others = members.reported_by(topology).filter(|member| !member.is_self);
+        choices.push((census.topology(topology).states.total(), Box::new(others.chain(snapshot.local()))));
+    }
+    // Finding the members that are up takes reading them all.
+    if !filter.states.is_empty() && !filter.states.contains(&MemberState::Up) {
+        let states = BTreeSet::from_iter(&filter.states);
+        let count = states.iter().map(|state| census.states().of(**state)).sum();
+        choices.push((count, Box::new(states.into_iter().flat_map(|state| members.in_state(*state)))));
+    }
+
+    let fewest = choices.into_iter().min_by_key(|(count, _)| *count);
+    let candidates = fewest.into_iter().flat_map(|(_, candidates)| candidates);
+    let mut matching = Vec::from_iter(candidates.filter(|member| filter.matches(member)));
+    matching.sort_by_key(|member| &member.name);
+    matching
 }
 
 /// Knows which members a stream's client has. It shares them with the log, and only stores what has changed since the
@@ -102,7 +127,44 @@ mod tests {
     };
 
     use super::*;
-    use crate::api::tests::fake_host::{bare_member, event, snapshot};
+    use crate::api::tests::fake_host::{bare_member, event, reported_member, snapshot};
+
+    #[test]
+    fn each_way_to_find_the_matching_members_agrees_with_a_scan() {
+        let members = (0..60_usize).map(|number| {
+            let state = [Up, Down, Up, MemberState::Leaving, Up][number % 5];
+            let topology = if number % 7 == 0 { "few" } else { "most" };
+            let mut member = reported_member(
+                &format!("n{number}@h"),
+                state,
+                topology,
+                cluster_core::ConnectionState::None,
+            );
+            member.attributes =
+                [("service", if number % 11 == 0 { "db" } else { "web" })].into_iter().collect();
+            member.is_self = number == 14;
+            member
+        });
+        let snapshot = snapshot(1, members);
+
+        for query in [
+            "state=up",
+            "state=leaving,down,leaving",
+            "topology=few",
+            "topology=most",
+            "topology=few&topology=most",
+            "service=DB&topology=most",
+            "service=web&state=down",
+        ] {
+            let mut filter = MemberFilter::default();
+            for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+                filter.add(name, value).unwrap();
+            }
+            let expected = Vec::from_iter(snapshot.members.values().filter(|member| filter.matches(member)));
+            assert!(!expected.is_empty());
+            assert_eq!(matching(&snapshot, &filter), expected, "{query}");
+        }
+    }
 
     #[test]
     fn a_stream_hears_when_a_member_stops_matching_and_stores_nothing_once_it_has_caught_up() {
