@@ -198,6 +198,12 @@ impl<E, S> Log<E, S> {
         Cursor { epoch: state.epoch, revision: state.segments.oldest() }
     }
 
+    /// Returns some of the events that follow a revision, or `None` if there are none or the first one has expired.
+    #[must_use]
+    pub fn batch_after(&self, revision: u64) -> Option<Batch<E>> {
+        self.shared().lock().segments.after(revision)
+    }
+
     /// Returns the revision of the last event.
     #[must_use]
     pub fn revision(&self) -> u64 {

@@ -5,7 +5,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{EventLog, Explanation, NodeName};
+use cluster_core::{Event, EventLog, Explanation, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
@@ -15,7 +15,7 @@ use super::counters::ApiCounters;
 use crate::{
     reload::{ReloadError, Reloaded},
     state::StateHealth,
-    status::{Counters, NotReady, PluginUse, Ready},
+    status::{Counters, NotReady, PluginUse, Ready, history::EventIndex},
 };
 
 /// The future type that a [`Backend`] returns.
@@ -72,6 +72,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Returns what is known about a node, or `None` if it is unknown.
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>>;
+
+    /// Returns the last events of the node with this name, or of the latest nodes at this address.
+    fn last_events(&self, wanted: &str) -> Vec<Event> {
+        EventIndex::default().last_events(self.log(), wanted)
+    }
 
     /// Removes a node from the topologies that no longer report it. Returns `None` if the node is unknown.
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;

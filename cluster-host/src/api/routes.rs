@@ -34,7 +34,7 @@ use crate::{
     clock,
     reload::ReloadError,
     state::HoldFile,
-    status::{history, holds, plugin_list},
+    status::{holds, plugin_list},
     text::joined,
 };
 
@@ -214,7 +214,7 @@ async fn last_events(
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let Path(name) = name.map_err(|error| bad_request(error.body_text()))?;
-    respond_json(&LastEvents::builder().events(history::last_events(state.backend.log(), &name)).build())
+    respond_json(&LastEvents::builder().events(state.backend.last_events(&name)).build())
 }
 
 async fn status(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {

@@ -27,7 +27,6 @@ use super::{
 use crate::{
     clock,
     host::HostHandle,
-    status::history::last_events,
     text::{joined, prefixed},
 };
 
@@ -152,7 +151,7 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
         Err(error) => return error.to_string(),
     };
     let (known, now) = (host.engine.explain(name.clone()).await, clock::now().wall);
-    let events = last_events(host.engine.log(), node);
+    let events = host.last_events(node);
 
     let mut text = Vec::new();
     // Writing to memory cannot fail.

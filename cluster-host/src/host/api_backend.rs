@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{EventLog, Explanation, NodeName};
+use cluster_core::{Event, EventLog, Explanation, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
@@ -83,6 +83,10 @@ impl Backend for HostHandle {
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {
         Box::pin(self.engine.explain(name))
+    }
+
+    fn last_events(&self, wanted: &str) -> Vec<Event> {
+        self.last_events(wanted)
     }
 
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {

@@ -28,7 +28,7 @@ use crate::{
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
     state::{SaveStatus, wait_resync_due},
-    status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready},
+    status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready, history::EventIndex},
 };
 
 /// Maximum length of [`Topology::unwatched`].
@@ -62,6 +62,7 @@ pub(crate) struct HostHandle {
     /// The plugins, if the host has no config file.
     pub(super) registry: Arc<PluginRegistry>,
     pub(super) api_counters: Arc<ApiCounters>,
+    pub(super) event_index: Arc<EventIndex>,
     /// The restart risks that the last inspection found.
     pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
     /// Surveys of the secrets take turns, because a second one would discard the answers to the first.
@@ -89,6 +90,7 @@ impl HostHandle {
             started_at: now.instant,
             registry: Arc::default(),
             api_counters: Arc::default(),
+            event_index: Arc::default(),
             restart_risks: Arc::default(),
             survey: SharedCall::default(),
             dry_run_turn: Arc::default(),
@@ -179,6 +181,12 @@ impl HostHandle {
             )
         });
         topologies.collect()
+    }
+
+    /// Returns the last events of the node with this name, or of the latest nodes at this address.
+    #[must_use]
+    pub(crate) fn last_events(&self, wanted: &str) -> Vec<Event> {
+        self.event_index.last_events(self.engine.log(), wanted)
     }
 
     /// Returns the hooks, sorted by name.
