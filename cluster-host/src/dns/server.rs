@@ -1,14 +1,22 @@
 //! The DNS interface's sockets. `docs/internals/decisions.md` explains why they don't come from `hickory-server`.
 
-use std::{collections::VecDeque, io, net, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    io,
+    net::{self, IpAddr},
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
-use cluster_core::EventLog;
+use cluster_core::{EventLog, MemberMap};
 use libcluster_engine::net::connection_limit;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, lookup_host},
     task::{JoinHandle, JoinSet, yield_now},
-    time::{sleep, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::info;
 
@@ -33,6 +41,8 @@ const CONNECTIONS_MAX: usize = 128;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long to pause after a socket error, such as too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
+/// How often to look up a host name again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The DNS interface's bound sockets.
 #[derive(Debug)]
@@ -46,7 +56,7 @@ pub(crate) struct DnsServer {
 struct ServerState {
     responder: Responder,
     log: EventLog,
-    hosts: Hosts,
+    hosts: Mutex<Hosts>,
     counters: Arc<Counters>,
 }
 
@@ -67,7 +77,7 @@ impl DnsServer {
         stopped: impl Future<Output = ()>,
     ) -> io::Result<()> {
         let Self { udp, tcp, responder } = self;
-        let shared = Arc::new(ServerState { responder, log, hosts: Hosts::default(), counters });
+        let shared = Arc::new(ServerState { responder, log, hosts: Mutex::default(), counters });
 
         // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
         let mut tasks = JoinSet::new();
@@ -76,7 +86,7 @@ impl DnsServer {
         tokio::select! {
             () = stopped => {}
             Some(Err(panic)) = tasks.join_next() => return Err(panic.into()),
-            () = shared.hosts.follow(&shared.log, &shared.counters) => {}
+            () = follow(&shared) => {}
         }
         tasks.shutdown().await;
         Ok(())
@@ -86,11 +96,53 @@ impl DnsServer {
 impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let (_, snapshot) = self.log.snapshot();
-        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now() };
+        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts.lock(), now: clock::now() };
         let (result, response) = self.responder.respond(query, transport, directory, &self.counters);
         self.counters.query(result);
         response
     }
+
+    /// Starts the lookups that are due, and publishes how many have failed.
+    fn start_lookups(&self, lookups: &mut JoinSet<(String, Vec<IpAddr>)>) {
+        let mut hosts = self.hosts.lock();
+        while let Some(name) = hosts.poll_lookup() {
+            lookups.spawn(look_up(name));
+        }
+        self.counters.unresolved_hosts.store(hosts.failing(), Relaxed);
+    }
+}
+
+/// Keeps the members' host names resolved until the log closes.
+async fn follow(shared: &ServerState) {
+    let mut changed = pin!(shared.log.changed());
+    let mut members = shared.log.snapshot().1.members;
+    shared.hosts.lock().update(&MemberMap::default(), &members);
+    let mut refresh = interval(REFRESH_INTERVAL);
+    refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The first tick would be at once.
+    refresh.reset();
+
+    let mut lookups = JoinSet::new();
+    loop {
+        shared.start_lookups(&mut lookups);
+        tokio::select! {
+            change = &mut changed => {
+                let Some(()) = change else { return };
+                // This comes first, so that no snapshot can slip in between.
+                changed.set(shared.log.changed());
+                let old = std::mem::replace(&mut members, shared.log.snapshot().1.members);
+                shared.hosts.lock().update(&old, &members);
+            }
+            _ = refresh.tick() => shared.hosts.lock().start_round(),
+            Some(Ok((name, addresses))) = lookups.join_next() => shared.hosts.lock().handle_lookup(&name, addresses),
+        }
+    }
+}
+
+async fn look_up(name: String) -> (String, Vec<IpAddr>) {
+    let found = lookup_host((name.as_str(), 0)).await.into_iter().flatten();
+    let addresses: BTreeSet<_> = found.map(|address| address.ip()).collect();
+    (name, addresses.into_iter().collect())
 }
 
 async fn serve_udp(mut socket: QuerySocket, shared: Arc<ServerState>) {

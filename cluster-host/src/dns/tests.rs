@@ -87,6 +87,11 @@ impl Zone {
         )
     }
 
+    fn resolve(&mut self, host: &str, addresses: Vec<std::net::IpAddr>) {
+        self.hosts.update(&Default::default(), &self.members.values().cloned().map(Arc::new).collect());
+        self.hosts.handle_lookup(host, addresses);
+    }
+
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
         self.asked_at.set(self.asked_at.get() + Duration::from_secs(1));
         let now = cluster_core::Now { wall: std::time::UNIX_EPOCH + AGE, instant: self.asked_at.get() };
@@ -217,7 +222,7 @@ fn unknown_members_are_servfail_and_blank_no_other_service() {
     };
     assert_eq!(ask(&zone, "web failing"), "10.0.0.1 NXDomain");
     assert_eq!(ask(&zone, "broken named other"), "ServFail ServFail ServFail");
-    zone.hosts.set("unresolved.example", vec![[10, 0, 0, 5].into()]);
+    zone.resolve("unresolved.example", vec![[10, 0, 0, 5].into()]);
     zone.topology("broken").answered = true;
     assert_eq!(ask(&zone, "broken named other"), "NXDomain 10.0.0.5 NXDomain");
 
@@ -233,7 +238,7 @@ fn an_answer_waits_for_the_first_lookup_of_a_host_name_and_then_keeps_its_last_a
     for (found, expected) in
         [(None, "10.0.0.0"), (Some([10, 0, 0, 1]), "10.0.0.0, 10.0.0.1"), (None, "10.0.0.0, 10.0.0.1")]
     {
-        zone.hosts.set("web.example", Vec::from_iter(found.map(Into::into)));
+        zone.resolve("web.example", Vec::from_iter(found.map(Into::into)));
         assert_eq!(zone.ask("web.service.consul", RecordType::A), expected);
     }
 }
