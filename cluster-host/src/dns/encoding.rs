@@ -14,6 +14,8 @@ use hickory_proto::{
 
 use super::subject::address_label;
 
+/// The size of an A record, which is the smallest.
+pub(super) const RECORD_BYTES_MIN: usize = 16;
 /// The size of an OPT record without options.
 const OPT_BYTES: usize = 11;
 /// The question's name follows the header.

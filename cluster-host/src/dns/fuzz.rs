@@ -8,8 +8,7 @@ use serde_json::json;
 
 use super::{
     directory::Directory,
-    hosts::Hosts,
-    responder::{Responder, Transport},
+    responder::{Context, Responder, Transport},
     server::QUERY_BYTES_MAX,
 };
 
@@ -30,13 +29,12 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
 /// Answers a query in the `consul` domain. The response must be valid, and fit the size that the client accepts.
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
-    let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: crate::clock::now() };
-    let (_, response) = Responder::new("consul", 1_232).unwrap().respond(
-        query,
-        Transport::LocalUdp,
-        directory,
-        &crate::status::Counters::new(directory.now.wall, "", Default::default()),
-    );
+    let mut directory = Directory::default();
+    directory.update(SNAPSHOT.clone());
+    let now = crate::clock::now();
+    let counters = crate::status::Counters::new(now.wall, "", Default::default());
+    let context = Context { directory: &mut directory, counters: &counters, now };
+    let (_, response) = Responder::new("consul", 1_232).unwrap().respond(query, Transport::LocalUdp, context);
     if let Some(response) = response {
         assert!(response.len() <= Message::from_vec(query).map_or(512, |query| query.max_payload()).into());
         Message::from_vec(&response).unwrap();

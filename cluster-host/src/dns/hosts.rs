@@ -131,9 +131,11 @@ impl Hosts {
     }
 
     /// Takes in a lookup's result. A failed one has no addresses, and keeps the last ones.
-    pub(super) fn handle_lookup(&mut self, name: &str, addresses: Vec<IpAddr>) {
+    ///
+    /// Returns the members for which that changes anything.
+    pub(super) fn handle_lookup(&mut self, name: &str, addresses: Vec<IpAddr>) -> Vec<NodeName> {
         self.in_flight.remove(name);
-        let Some(host) = self.by_name.get_mut(name) else { return };
+        let Some(host) = self.by_name.get_mut(name) else { return Vec::new() };
 
         let lookup = if addresses.is_empty() { Lookup::Failed } else { Lookup::Succeeded };
         let previous = host.last_lookup.replace(lookup);
@@ -150,9 +152,11 @@ impl Hosts {
             _ => {}
         }
 
-        if lookup == Lookup::Succeeded {
+        let has_moved = lookup == Lookup::Succeeded && host.addresses != addresses;
+        if has_moved {
             host.addresses = addresses;
         }
+        if has_moved || previous.is_none() { host.members.iter().cloned().collect() } else { Vec::new() }
     }
 }
 

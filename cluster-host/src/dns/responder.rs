@@ -1,15 +1,11 @@
 //! Turns the bytes of a query into the bytes of its response, without I/O.
 
 use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-    sync::{
-        Once,
-        atomic::{AtomicU32, Ordering},
-    },
+    net::SocketAddr,
+    sync::atomic::{AtomicU32, Ordering},
 };
 
-use cluster_core::Instances;
+use cluster_core::{Instances, Now};
 use hickory_proto::{
     ProtoError,
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
@@ -20,8 +16,10 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use super::{
-    directory::{Directory, Found, Instance},
-    encoding::Answers,
+    directory::{Directory, Found, Wanted},
+    encoding::{Answers, RECORD_BYTES_MIN},
+    pool::Sample,
+    records::is_of_type,
     serial::Serial,
     subject::QuerySubject,
 };
@@ -41,6 +39,14 @@ pub(super) enum Transport {
     RemoteUdp,
 }
 
+/// What a query is answered from.
+#[derive(Debug)]
+pub(super) struct Context<'a> {
+    pub(super) directory: &'a mut Directory,
+    pub(super) counters: &'a Counters,
+    pub(super) now: Now,
+}
+
 #[derive(Debug)]
 pub(super) struct Responder {
     domain: Name,
@@ -49,7 +55,6 @@ pub(super) struct Responder {
     /// The logarithm of the largest UDP limit that has truncated an answer. A resolver with a small limit retries over TCP,
     /// so its warning must not silence that of a proxy with a large one.
     truncated_size_class: AtomicU32,
-    missing_port_warning: Once,
 }
 
 impl Responder {
@@ -61,7 +66,6 @@ impl Responder {
             remote_bytes_max,
             serial: Mutex::default(),
             truncated_size_class: AtomicU32::new(0),
-            missing_port_warning: Once::new(),
         })
     }
 
@@ -70,9 +74,9 @@ impl Responder {
         &self,
         bytes: &[u8],
         transport: Transport,
-        directory: Directory<'_>,
-        counters: &Counters,
+        context: Context<'_>,
     ) -> (QueryResult, Option<Vec<u8>>) {
+        let counters = context.counters;
         let header =
             Header::from_bytes(bytes).ok().filter(|it| it.metadata.message_type == MessageType::Query);
         let Some(Header { metadata, counts }) = header else { return (QueryResult::Malformed, None) };
@@ -89,7 +93,7 @@ impl Responder {
             response.queries.clone_from(&request.queries);
             response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(own_max).clone());
         }
-        let mut addresses = Vec::new();
+        let mut sample = Sample::default();
         response.metadata.response_code = if metadata.op_code != OpCode::Query {
             ResponseCode::NotImp
         } else {
@@ -97,7 +101,13 @@ impl Responder {
                 None => ResponseCode::FormErr,
                 // RFC 6891, section 6.1.3.
                 Some((_, 1..)) => ResponseCode::BADVERS,
-                Some((query, _)) => self.answer(query, directory, counters, &mut response, &mut addresses),
+                Some((query, _)) => {
+                    let wanted = Wanted {
+                        kind: query.query_type,
+                        count_max: usize::from(bytes_max) / RECORD_BYTES_MIN,
+                    };
+                    self.answer(query, wanted, context, &mut response, &mut sample)
+                }
             }
         };
         let result = match response.metadata.response_code {
@@ -110,14 +120,14 @@ impl Responder {
 
         let query = response.queries.first();
         let srv_domain = query.is_some_and(|it| it.query_type == RecordType::SRV).then_some(&self.domain);
-        let answers = Answers { addresses: &addresses, srv_domain };
+        let answers = Answers { addresses: &sample.addresses, srv_domain };
         let Ok((bytes, sent)) = answers.encode(&response, bytes_max, transport != Transport::Tcp) else {
             return (QueryResult::Dropped, None);
         };
         if let Some(Query { name, query_type, .. }) = query
-            && sent < addresses.len()
+            && sent < sample.total
         {
-            let all = addresses.len();
+            let all = sample.total;
             let details =
                 format!("only {sent} of the {all} {query_type} records of {name} fit into a DNS answer");
             let size_class = bytes_max.ilog2();
@@ -132,24 +142,26 @@ impl Responder {
         (result, Some(bytes))
     }
 
-    /// Adds any SOA record to the response, and sets the `addresses` that get a record each.
+    /// Adds any SOA record to the response, and sets the `sample` of addresses that get a record each. If that
+    /// lacks any, it has more than fit beside the header, so the response is marked as truncated.
     fn answer(
         &self,
         query: &Query,
-        directory: Directory<'_>,
-        counters: &Counters,
+        wanted: Wanted,
+        context: Context<'_>,
         response: &mut Message,
-        addresses: &mut Vec<SocketAddr>,
+        sample: &mut Sample,
     ) -> ResponseCode {
+        let Context { directory, counters, now } = context;
         let is_transfer = matches!(query.query_type, RecordType::AXFR | RecordType::IXFR);
         if is_transfer || query.query_class != DNSClass::IN || !self.domain.zone_of(&query.name) {
             return ResponseCode::Refused;
         }
         let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
         let name = joined(labels.map(String::from_utf8_lossy), ".").to_ascii_lowercase();
-        let find = |instances: Instances<'_>| {
+        let find = |directory: &mut Directory, instances: Instances<'_>| {
             counters.engine.endpoints_requested(instances);
-            directory.find(instances)
+            directory.find(instances, wanted, now)
         };
         let found = match QuerySubject::parse(&name) {
             None => Some(Found::Nothing),
@@ -158,15 +170,18 @@ impl Responder {
             Some(QuerySubject::Apex | QuerySubject::Parent | QuerySubject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
-                let serial = self.serial.lock().update(|| directory.fingerprint(), directory.now);
+                let serial = self.serial.lock().update(|| directory.fingerprint(now), now);
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }
-            Some(QuerySubject::Service(service)) => Some(find(directory.service(&service))),
-            Some(QuerySubject::Peers(service)) => Some(find(Instances::Peers(&service))),
-            Some(QuerySubject::Node(label)) => Some(find(Instances::Node(&label))),
+            Some(QuerySubject::Service(service)) => {
+                let instances = directory.service(&service);
+                Some(find(directory, instances))
+            }
+            Some(QuerySubject::Peers(service)) => Some(find(directory, Instances::Peers(&service))),
+            Some(QuerySubject::Node(label)) => Some(find(directory, Instances::Node(&label))),
             Some(QuerySubject::Address(ip)) => {
-                addresses.extend(is_of_type(ip, query.query_type).then_some(SocketAddr::new(ip, 0)));
+                sample.addresses.extend(is_of_type(ip, query.query_type).then_some(SocketAddr::new(ip, 0)));
                 None
             }
             Some(QuerySubject::Apex | QuerySubject::Parent) => None,
@@ -174,8 +189,8 @@ impl Responder {
         let code = match found {
             Some(Found::Unknown) => return ResponseCode::ServFail,
             Some(Found::Nothing) => ResponseCode::NXDomain,
-            Some(Found::Endpoints(instances)) => {
-                *addresses = self.addresses(query.query_type, &instances);
+            Some(Found::Endpoints(drawn)) => {
+                *sample = drawn;
                 ResponseCode::NoError
             }
             None => ResponseCode::NoError,
@@ -183,36 +198,10 @@ impl Responder {
         response.metadata.authoritative = true;
         // Without this record, resolvers decide for themselves how long to cache a negative answer (RFC 2308, section
         // 5).
-        if response.answers.is_empty() && addresses.is_empty() {
+        if response.answers.is_empty() && sample.addresses.is_empty() {
             response.authorities.push(self.soa(&self.domain, 1));
         }
         code
-    }
-
-    /// Returns one address per instance, in random order.
-    fn addresses(&self, kind: RecordType, instances: &[Instance<'_>]) -> Vec<SocketAddr> {
-        let address = |instance: &Instance<'_>| {
-            if kind == RecordType::SRV {
-                return self.srv_address(instance);
-            }
-            let ip = instance.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, kind));
-            Some(SocketAddr::new(ip?, 0))
-        };
-        // A record set must not contain duplicates (RFC 2181, section 5).
-        let mut addresses = Vec::from_iter(BTreeSet::from_iter(instances.iter().filter_map(address)));
-        fastrand::shuffle(&mut addresses);
-        addresses
-    }
-
-    /// Returns the first address with a port. Without one, the port is 0, as in Consul.
-    fn srv_address(&self, instance: &Instance<'_>) -> Option<SocketAddr> {
-        instance.addresses.iter().copied().find(|address| address.port() != 0).or_else(|| {
-            self.missing_port_warning.call_once(|| {
-                let help = "write HOST:PORT in `addresses` of each [node]";
-                warn!(node = %instance.name, help, "SRV records have the port 0, because members have no port");
-            });
-            instance.addresses.first().copied()
-        })
     }
 
     /// Returns the SOA record. Its timers have no effect, because there are no secondary servers.
@@ -220,12 +209,4 @@ impl Responder {
         let soa = SOA::new(self.domain.clone(), self.domain.clone(), serial, 3_600, 600, 86_400, 0);
         Record::from_rdata(name.clone(), 0, RData::SOA(soa))
     }
-}
-
-/// Whether an address matches the query type. ANY may be answered with a subset of the records (RFC 8482, section 4.1).
-fn is_of_type(ip: IpAddr, kind: RecordType) -> bool {
-    matches!(
-        (ip, kind),
-        (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
-    )
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{EventLog, MemberMap};
+use cluster_core::EventLog;
 use libcluster_engine::net::connection_limit;
 use parking_lot::Mutex;
 use tokio::{
@@ -22,8 +22,7 @@ use tracing::info;
 
 use super::{
     directory::Directory,
-    hosts::Hosts,
-    responder::{Responder, Transport},
+    responder::{Context, Responder, Transport},
     udp::QuerySocket,
 };
 use crate::{
@@ -56,7 +55,7 @@ pub(crate) struct DnsServer {
 struct ServerState {
     responder: Responder,
     log: EventLog,
-    hosts: Mutex<Hosts>,
+    directory: Mutex<Directory>,
     counters: Arc<Counters>,
 }
 
@@ -77,7 +76,7 @@ impl DnsServer {
         stopped: impl Future<Output = ()>,
     ) -> io::Result<()> {
         let Self { udp, tcp, responder } = self;
-        let shared = Arc::new(ServerState { responder, log, hosts: Mutex::default(), counters });
+        let shared = Arc::new(ServerState { responder, log, directory: Mutex::default(), counters });
 
         // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
         let mut tasks = JoinSet::new();
@@ -95,16 +94,24 @@ impl DnsServer {
 
 impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let (_, snapshot) = self.log.snapshot();
-        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts.lock(), now: clock::now() };
-        let (result, response) = self.responder.respond(query, transport, directory, &self.counters);
+        // `follow` may not have had its turn since the last change.
+        self.catch_up();
+        let context =
+            Context { directory: &mut self.directory.lock(), counters: &self.counters, now: clock::now() };
+        let (result, response) = self.responder.respond(query, transport, context);
         self.counters.query(result);
         response
     }
 
+    fn catch_up(&self) {
+        let mut directory = self.directory.lock();
+        directory.update(self.log.snapshot().1);
+    }
+
     /// Starts the lookups that are due, and publishes how many have failed.
     fn start_lookups(&self, lookups: &mut JoinSet<(String, Vec<IpAddr>)>) {
-        let mut hosts = self.hosts.lock();
+        let mut directory = self.directory.lock();
+        let hosts = directory.hosts();
         while let Some(name) = hosts.poll_lookup() {
             lookups.spawn(look_up(name));
         }
@@ -112,11 +119,10 @@ impl ServerState {
     }
 }
 
-/// Keeps the members' host names resolved until the log closes.
+/// Keeps the directory up to date, and the members' host names resolved, until the log closes.
 async fn follow(shared: &ServerState) {
     let mut changed = pin!(shared.log.changed());
-    let mut members = shared.log.snapshot().1.members;
-    shared.hosts.lock().update(&MemberMap::default(), &members);
+    shared.catch_up();
     let mut refresh = interval(REFRESH_INTERVAL);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick would be at once.
@@ -130,11 +136,12 @@ async fn follow(shared: &ServerState) {
                 let Some(()) = change else { return };
                 // This comes first, so that no snapshot can slip in between.
                 changed.set(shared.log.changed());
-                let old = std::mem::replace(&mut members, shared.log.snapshot().1.members);
-                shared.hosts.lock().update(&old, &members);
+                shared.catch_up();
             }
-            _ = refresh.tick() => shared.hosts.lock().start_round(),
-            Some(Ok((name, addresses))) = lookups.join_next() => shared.hosts.lock().handle_lookup(&name, addresses),
+            _ = refresh.tick() => shared.directory.lock().hosts().start_round(),
+            Some(Ok((name, addresses))) = lookups.join_next() => {
+                shared.directory.lock().handle_lookup(&name, addresses);
+            }
         }
     }
 }

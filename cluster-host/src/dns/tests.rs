@@ -1,7 +1,9 @@
 //! Queries and responses as bytes. The expected values are those of the RFCs and of `docs/guides/proxies.md`.
 
+mod changes;
+
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
@@ -17,8 +19,7 @@ use serde_json::json;
 
 use super::{
     directory::Directory,
-    hosts::Hosts,
-    responder::{Responder, Transport},
+    responder::{Context, Responder, Transport},
 };
 use crate::status::{Counters, counters::QueryResult};
 
@@ -29,7 +30,7 @@ struct Zone {
     /// The snapshot has no members yet, so that a test can still change them.
     snapshot: Snapshot,
     members: BTreeMap<String, Member>,
-    hosts: Hosts,
+    directory: RefCell<Directory>,
     responder: Responder,
     counters: Counters,
     /// The time of the last query. Queries are a second apart.
@@ -41,7 +42,7 @@ impl Default for Zone {
         Self {
             snapshot: Snapshot::default(),
             members: BTreeMap::new(),
-            hosts: Hosts::default(),
+            directory: RefCell::default(),
             responder: Responder::new("Consul.", 1_232).unwrap(),
             counters: Counters::new(std::time::UNIX_EPOCH, "", Default::default()),
             asked_at: Cell::new(crate::clock::now().instant),
@@ -87,18 +88,23 @@ impl Zone {
         )
     }
 
-    fn resolve(&mut self, host: &str, addresses: Vec<std::net::IpAddr>) {
-        self.hosts.update(&Default::default(), &self.members.values().cloned().map(Arc::new).collect());
-        self.hosts.handle_lookup(host, addresses);
+    fn update_directory(&self) {
+        let mut snapshot = self.snapshot.clone();
+        snapshot.members = self.members.values().cloned().map(Arc::new).collect();
+        self.directory.borrow_mut().update(snapshot);
+    }
+
+    fn resolve(&self, host: &str, addresses: Vec<std::net::IpAddr>) {
+        self.update_directory();
+        self.directory.borrow_mut().handle_lookup(host, addresses);
     }
 
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
         self.asked_at.set(self.asked_at.get() + Duration::from_secs(1));
         let now = cluster_core::Now { wall: std::time::UNIX_EPOCH + AGE, instant: self.asked_at.get() };
-        let mut snapshot = self.snapshot.clone();
-        snapshot.members = self.members.values().cloned().map(Arc::new).collect();
-        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now };
-        self.responder.respond(query, transport, directory, &self.counters)
+        self.update_directory();
+        let context = Context { directory: &mut self.directory.borrow_mut(), counters: &self.counters, now };
+        self.responder.respond(query, transport, context)
     }
 
     fn send(&self, query: &Message, transport: Transport) -> Message {
@@ -207,6 +213,11 @@ fn the_local_node_belongs_only_to_topologies_that_announce_or_list_it() {
     zone.add("db", "db@10.0.0.2", &[]);
     assert_eq!(zone.ask("web.service.consul", RecordType::A), "10.0.0.1");
     assert_eq!(zone.ask("db.service.consul", RecordType::A), "10.0.0.2");
+
+    zone.add("web", "web@10.0.0.3", &[]);
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "10.0.0.1, 10.0.0.3");
+    zone.add_down("web", "me@10.0.0.1", ReasonCode::CheckFailed);
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "10.0.0.3");
 }
 
 #[test]

@@ -1,0 +1,142 @@
+//! The endpoints of one name, in a form that is cheap both to change and to answer from.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    net::{IpAddr, SocketAddr},
+    time::SystemTime,
+};
+
+use cluster_core::{Member, NodeName};
+use hickory_proto::rr::RecordType;
+
+use super::{
+    hosts::Hosts,
+    pool::{Pool, Sample},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    instances: HashMap<NodeName, Instance>,
+    /// The number of instances that have an address.
+    resolved: usize,
+    /// The instances that wait for their first lookup, by the time of their last change of state.
+    awaited: BTreeSet<(SystemTime, NodeName)>,
+    /// The sum of the instances' hashes.
+    fingerprint: u64,
+    /// The addresses for each record type that has been asked for.
+    pools: BTreeMap<RecordType, Pool>,
+}
+
+/// An endpoint whose host names are resolved.
+#[derive(Debug)]
+pub(super) struct Instance {
+    addresses: Vec<SocketAddr>,
+    awaited_since: Option<SystemTime>,
+    hash: u64,
+}
+
+impl Records {
+    /// Adds, replaces or removes an instance.
+    pub(super) fn set(&mut self, name: &NodeName, instance: Option<Instance>) {
+        if let Some(old) = self.instances.remove(name) {
+            self.resolved -= usize::from(!old.addresses.is_empty());
+            self.fingerprint = self.fingerprint.wrapping_sub(old.hash);
+            if let Some(since) = old.awaited_since {
+                self.awaited.remove(&(since, name.clone()));
+            }
+            for (kind, pool) in &mut self.pools {
+                if let Some(address) = old.address(*kind) {
+                    pool.remove(address);
+                }
+            }
+        }
+
+        let Some(new) = instance else { return };
+        self.resolved += usize::from(!new.addresses.is_empty());
+        self.fingerprint = self.fingerprint.wrapping_add(new.hash);
+        if let Some(since) = new.awaited_since {
+            self.awaited.insert((since, name.clone()));
+        }
+        for (kind, pool) in &mut self.pools {
+            if let Some(address) = new.address(*kind) {
+                pool.add(address);
+            }
+        }
+        self.instances.insert(name.clone(), new);
+    }
+
+    /// Returns the number of instances, even those without an address.
+    pub(super) fn len(&self) -> usize {
+        self.instances.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    pub(super) fn has_addresses(&self) -> bool {
+        self.resolved > 0
+    }
+
+    /// Returns the earliest change of state among the instances that wait for their first lookup.
+    pub(super) fn awaited_since(&self) -> Option<SystemTime> {
+        self.awaited.first().map(|(since, _)| *since)
+    }
+
+    /// Returns a number that changes whenever the instances' addresses, attributes or staleness do.
+    pub(super) fn fingerprint(&self) -> u64 {
+        self.fingerprint
+    }
+
+    /// Returns an instance whose SRV record has no port.
+    pub(super) fn without_port(&self) -> Option<&NodeName> {
+        let lacks_port =
+            |instance: &Instance| instance.address(RecordType::SRV).is_some_and(|it| it.port() == 0);
+        self.instances.iter().find(|(_, instance)| lacks_port(instance)).map(|(name, _)| name)
+    }
+
+    /// Draws one address each of up to `count_max` instances.
+    pub(super) fn draw(&mut self, kind: RecordType, count_max: usize) -> Sample {
+        if !matches!(kind, RecordType::A | RecordType::AAAA | RecordType::SRV | RecordType::ANY) {
+            return Sample::default();
+        }
+
+        let pool = self.pools.entry(kind).or_insert_with(|| {
+            let mut pool = Pool::default();
+            for address in self.instances.values().filter_map(|instance| instance.address(kind)) {
+                pool.add(address);
+            }
+            pool
+        });
+        pool.draw(count_max)
+    }
+}
+
+impl Instance {
+    pub(super) fn new(member: &Member, addresses: &[&str], is_stale: bool, hosts: &Hosts) -> Self {
+        let addresses = hosts.resolve(addresses);
+        let is_awaited = addresses.is_empty() && hosts.is_awaited(member);
+        let hash =
+            BuildHasherDefault::<DefaultHasher>::new().hash_one((is_stale, &addresses, &member.attributes));
+        Self { addresses, awaited_since: is_awaited.then_some(member.since), hash }
+    }
+
+    /// Returns the address for a record. An SRV record gets the first one with a port, or else the port 0, as in Consul.
+    fn address(&self, kind: RecordType) -> Option<SocketAddr> {
+        if kind == RecordType::SRV {
+            let with_port = self.addresses.iter().find(|address| address.port() != 0);
+            return with_port.or_else(|| self.addresses.first()).copied();
+        }
+        let ip = self.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, kind))?;
+        Some(SocketAddr::new(ip, 0))
+    }
+}
+
+/// Whether an address matches the query type. ANY may be answered with a subset of the records (RFC 8482, section 4.1).
+pub(super) fn is_of_type(ip: IpAddr, kind: RecordType) -> bool {
+    matches!(
+        (ip, kind),
+        (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
+    )
+}
