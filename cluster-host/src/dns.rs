@@ -11,6 +11,7 @@
 mod cache;
 mod directory;
 mod encoding;
+mod fingerprint;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod hosts;

@@ -205,6 +205,11 @@ impl Entry {
         !records.is_empty()
     }
 
+    /// Whether only a change in its group can change the entry.
+    pub(super) fn is_steady(&self) -> bool {
+        matches!(self.basis, Basis::Steady { .. })
+    }
+
     fn len(&self) -> usize {
         self.records.as_ref().map_or(0, Records::len)
     }

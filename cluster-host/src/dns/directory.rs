@@ -8,6 +8,7 @@ use tracing::warn;
 
 use super::{
     cache::{Cache, Group, Inputs},
+    fingerprint::Fingerprint,
     hosts::Hosts,
     pool::Sample,
     records::Records,
@@ -23,6 +24,8 @@ pub(super) struct Directory {
     snapshot: Snapshot,
     hosts: Hosts,
     cache: Cache,
+    /// `None` until a client asks for the serial.
+    fingerprint: Option<Fingerprint>,
 }
 
 /// The records that a response has room for.
@@ -43,22 +46,24 @@ pub(super) enum Found {
 
 impl Directory {
     /// Moves on to a later snapshot. The cost depends on how much has changed.
-    pub(super) fn update(&mut self, snapshot: Snapshot) {
+    pub(super) fn update(&mut self, snapshot: &Snapshot) {
         let old = std::mem::replace(&mut self.snapshot, snapshot.clone());
         self.hosts.update(&old.members, &snapshot.members);
 
-        let Some(changed) = Selected::changed_members(&old, &snapshot) else {
+        let Some(changed) = Selected::changed_members(&old, snapshot) else {
             self.cache = Cache::default();
+            self.fingerprint = None;
             return;
         };
         let mut changed = changed.peekable();
-        if changed.peek().is_some() && Selected::changed_services(&old, &snapshot).is_none() {
+        if changed.peek().is_some() && Selected::changed_services(&old, snapshot).is_none() {
             self.cache.expire_provisional();
         }
         for name in changed {
             self.mark(name, &old);
-            self.mark(name, &snapshot);
+            self.mark(name, snapshot);
         }
+        self.fingerprint.take_if(|fingerprint| fingerprint.is_neglected(snapshot));
     }
 
     /// Takes in the result of a lookup that [`Hosts::poll_lookup`] has asked for.
@@ -74,6 +79,9 @@ impl Directory {
         let Some(member) = snapshot.members.get(name) else { return };
         for group in Group::all_of(member, snapshot) {
             self.cache.mark(&group, name, &self.snapshot);
+            if let (Group::Service(service), Some(fingerprint)) = (group, &mut self.fingerprint) {
+                fingerprint.mark(service);
+            }
         }
     }
 
@@ -92,19 +100,10 @@ impl Directory {
     }
 
     /// Returns a hash that changes whenever any service's endpoints or their attributes do.
-    pub(super) fn fingerprint(&mut self, now: Now) -> u32 {
+    pub(super) fn fingerprint(&mut self, now: Now) -> u64 {
         let inputs = Inputs { snapshot: &self.snapshot, hosts: &self.hosts, now: now.instant };
-        let mut hash = crc32fast::Hasher::new();
-        for service in self.snapshot.services() {
-            let instances = Instances::Service { name: &service, tag: None };
-            let fingerprint =
-                self.cache.with(instances, inputs, |it| it.records.as_ref().map_or(0, Records::fingerprint));
-            if fingerprint != 0 {
-                hash.update(service.as_bytes());
-                hash.update(&fingerprint.to_be_bytes());
-            }
-        }
-        hash.finalize()
+        let fingerprint = self.fingerprint.get_or_insert_with(|| Fingerprint::new(&self.snapshot));
+        fingerprint.current(&mut self.cache, inputs)
     }
 
     pub(super) fn find(&mut self, instances: Instances<'_>, wanted: Wanted, now: Now) -> Found {

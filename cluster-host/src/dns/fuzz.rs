@@ -30,7 +30,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
     let mut directory = Directory::default();
-    directory.update(SNAPSHOT.clone());
+    directory.update(&SNAPSHOT);
     let now = crate::clock::now();
     let counters = crate::status::Counters::new(now.wall, "", Default::default());
     let context = Context { directory: &mut directory, counters: &counters, now };

@@ -7,7 +7,8 @@ use cluster_core::Now;
 
 /// The year 2020. `PgBouncer` needs a first serial below 2^31, which Unix time exceeds in 2038.
 const EPOCH: Duration = Duration::from_hours(18_262 * 24);
-/// The shortest time between two fingerprints. Each reads all members, which a flood of queries must not make us repeat.
+/// The shortest time between two fingerprints. Each visits all services without a working instance, which a flood of
+/// queries must not make us repeat.
 const FINGERPRINT_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -15,14 +16,14 @@ pub(super) struct Serial {
     value: u32,
     /// The endpoints' fingerprint. The initial value has none, because the previous daemon may have used that value
     /// too.
-    fingerprint: Option<u32>,
+    fingerprint: Option<u64>,
     next_fingerprint_at: Option<Instant>,
 }
 
 impl Serial {
     /// Returns the serial for the endpoints with this fingerprint. It changes at most once per second, so a further
     /// change has to wait for the next second.
-    pub(super) fn update(&mut self, fingerprint: impl FnOnce() -> u32, now: Now) -> u32 {
+    pub(super) fn update(&mut self, fingerprint: impl FnOnce() -> u64, now: Now) -> u32 {
         let elapsed = now.wall.duration_since(SystemTime::UNIX_EPOCH + EPOCH).unwrap_or_default();
         let second = u32::try_from(elapsed.as_secs()).unwrap_or(u32::MAX);
         if self.value == 0 {

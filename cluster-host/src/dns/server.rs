@@ -105,7 +105,7 @@ impl ServerState {
 
     fn catch_up(&self) {
         let mut directory = self.directory.lock();
-        directory.update(self.log.snapshot().1);
+        directory.update(&self.log.snapshot().1);
     }
 
     /// Starts the lookups that are due, and publishes how many have failed.

@@ -91,7 +91,7 @@ impl Zone {
     fn update_directory(&self) {
         let mut snapshot = self.snapshot.clone();
         snapshot.members = self.members.values().cloned().map(Arc::new).collect();
-        self.directory.borrow_mut().update(snapshot);
+        self.directory.borrow_mut().update(&snapshot);
     }
 
     fn resolve(&self, host: &str, addresses: Vec<std::net::IpAddr>) {

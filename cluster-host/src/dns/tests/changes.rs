@@ -135,12 +135,12 @@ impl Daemon {
                 membership.handle_timeout(*now);
             }
         }
-        self.directory.update(self.membership.snapshot());
+        self.directory.update(&self.membership.snapshot());
     }
 
     fn new_directory(&self) -> Directory {
         let mut directory = Directory::default();
-        directory.update(self.membership.snapshot());
+        directory.update(&self.membership.snapshot());
         for (host, addresses) in &self.lookups {
             directory.handle_lookup(host, addresses.clone());
         }
