@@ -23,6 +23,7 @@ mod history;
 mod hold_file;
 mod journal;
 mod load;
+mod pace;
 mod peers;
 mod record;
 mod restore;

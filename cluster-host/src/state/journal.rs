@@ -64,6 +64,14 @@ pub(super) enum HeaderState {
     Patched,
 }
 
+/// The result of saving a log.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Written {
+    /// The last event that is on disk.
+    pub(super) revision: u64,
+    pub(super) bytes: u64,
+}
+
 /// What is to be saved.
 struct Update {
     header: Header,
@@ -83,13 +91,13 @@ impl Journal {
         Ok(file)
     }
 
-    /// Saves the log, and returns its revision. If the daemon `has_stopped`, the mark follows.
+    /// Saves the log. If the daemon `has_stopped`, the mark follows.
     pub(super) fn save(
         &mut self,
         log: &EventLog,
         settings: LogSettings,
         has_stopped: bool,
-    ) -> io::Result<u64> {
+    ) -> io::Result<Written> {
         let (cursor, snapshot, batches) = log.retained();
         let header = self.header(cursor, &snapshot, settings);
         let update = Update { header, members: snapshot.members, batches, has_stopped };
@@ -97,9 +105,9 @@ impl Journal {
         let path = self.directory.journal();
         if let Some(open) = &mut self.open
             && open.saved.can_continue(&update)
-            && open.append_events(&path, &update).is_ok()
+            && let Ok(bytes) = open.append_events(&path, &update)
         {
-            return Ok(cursor.revision);
+            return Ok(Written { revision: cursor.revision, bytes });
         }
 
         let mut result = self.replace(&update, &update.batches);
@@ -111,11 +119,11 @@ impl Journal {
         {
             result = open.patch(&path, &update).or(result);
         }
-        result.map(|()| cursor.revision)
+        result.map(|bytes| Written { revision: cursor.revision, bytes })
     }
 
-    /// Writes a new file, with the members and these events.
-    fn replace(&mut self, update: &Update, batches: &[Batch<Event>]) -> io::Result<()> {
+    /// Writes a new file, with the members and these events. Returns its length.
+    fn replace(&mut self, update: &Update, batches: &[Batch<Event>]) -> io::Result<u64> {
         let mut length = 0;
         let fill = |file: &mut File| {
             let mut out = BufWriter::new(file);
@@ -132,7 +140,7 @@ impl Journal {
 
         let saved = update.saved(length, event_count(batches), HeaderState::Current);
         self.open = Some(OpenJournal { file, saved });
-        Ok(())
+        Ok(length)
     }
 
     fn header(&self, cursor: Cursor, snapshot: &Snapshot, settings: LogSettings) -> Header {
@@ -153,19 +161,20 @@ impl Journal {
 }
 
 impl OpenJournal {
-    fn append_events(&mut self, path: &Path, update: &Update) -> io::Result<()> {
+    /// Returns the number of bytes written.
+    fn append_events(&mut self, path: &Path, update: &Update) -> io::Result<u64> {
         let unsaved = self.saved.unsaved(update);
         let events = update.batches.iter().flat_map(Batch::events);
         let events = events.skip(event_count(&update.batches) - unsaved);
-        let length = self.append(path, |out| write_events(out, events, update.has_stopped))?;
+        let bytes = self.append(path, |out| write_events(out, events, update.has_stopped))?;
 
-        self.saved = update.saved(length, self.saved.events + unsaved, self.saved.header);
-        Ok(())
+        self.saved = update.saved(self.saved.length + bytes, self.saved.events + unsaved, self.saved.header);
+        Ok(bytes)
     }
 
-    /// Appends the members that have changed, without the events that led there.
-    fn patch(&mut self, path: &Path, update: &Update) -> io::Result<()> {
-        let length = self.append(path, |out| {
+    /// Appends the members that have changed, without the events that led there. Returns the number of bytes written.
+    fn patch(&mut self, path: &Path, update: &Update) -> io::Result<u64> {
+        let bytes = self.append(path, |out| {
             for name in self.saved.members.differences(&update.members) {
                 let entry = match update.members.get(name) {
                     Some(member) => Entry { member: Some(Arc::clone(member)), ..Entry::default() },
@@ -177,11 +186,11 @@ impl OpenJournal {
             record::write(out, &Entry { header: Some(Box::new(update.header.clone())), ..Entry::default() })
         })?;
 
-        self.saved = update.saved(length, 0, HeaderState::Patched);
-        Ok(())
+        self.saved = update.saved(self.saved.length + bytes, 0, HeaderState::Patched);
+        Ok(bytes)
     }
 
-    /// Writes after the last complete write, and returns the new length once that is on disk.
+    /// Writes after the last complete write, and returns the number of bytes once they are on disk.
     fn append(
         &self,
         path: &Path,
@@ -202,7 +211,7 @@ impl OpenJournal {
         write(&mut out)?;
         out.flush()?;
         self.file.sync_data()?;
-        out.stream_position()
+        Ok(out.stream_position()? - self.saved.length)
     }
 }
 
@@ -245,7 +254,7 @@ impl Update {
     }
 }
 
-fn lacks_room(result: &io::Result<()>) -> bool {
+fn lacks_room(result: &io::Result<u64>) -> bool {
     result
         .as_ref()
         .is_err_and(|error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))

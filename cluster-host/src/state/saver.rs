@@ -17,8 +17,9 @@ use tracing::{info, warn};
 use super::{
     StateHealth,
     crashes::Crashes,
-    journal::{Journal, OpenJournal, Saved},
+    journal::{Journal, OpenJournal, Saved, Written},
     load::Content,
+    pace::Pace,
 };
 use crate::clock;
 
@@ -50,7 +51,13 @@ pub(super) struct Assignment {
 
 /// Tells how far the state is saved, even after the [`Saver`] is gone. The default is for a host that saves nothing.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SaveStatus(Option<watch::Receiver<Progress>>);
+pub(crate) struct SaveStatus(Option<Observer>);
+
+#[derive(Debug, Clone)]
+struct Observer {
+    progress: watch::Receiver<Progress>,
+    orders: Arc<SharedOrders>,
+}
 
 #[derive(Debug, Default)]
 struct SharedOrders {
@@ -63,6 +70,8 @@ struct Orders {
     assignment: Option<Assignment>,
     /// Set while there is something new to save.
     unsaved: Option<LogSettings>,
+    /// The last event that a command has waited for.
+    awaited_revision: u64,
     end: Option<End>,
 }
 
@@ -123,7 +132,7 @@ impl Saver {
     }
 
     pub(super) fn status(&self) -> SaveStatus {
-        SaveStatus(Some(self.progress.clone()))
+        SaveStatus(Some(Observer { progress: self.progress.clone(), orders: Arc::clone(&self.orders) }))
     }
 
     /// Saves the rest of a closed log, marks the clean stop, and waits for the thread to exit.
@@ -144,12 +153,14 @@ impl Drop for Saver {
 
 impl SaveStatus {
     pub(crate) fn health(&self) -> StateHealth {
-        self.0.as_ref().map(|progress| progress.borrow().health(clock::now().instant)).unwrap_or_default()
+        self.0.as_ref().map(|it| it.progress.borrow().health(clock::now().instant)).unwrap_or_default()
     }
 
     /// Waits briefly until an event is on disk, or returns why it isn't. Without a state directory, there is no wait.
     pub(crate) async fn wait_saved(&self, revision: u64) -> Result<(), Arc<str>> {
-        let Some(mut progress) = self.0.clone() else { return Ok(()) };
+        let Some(Observer { mut progress, orders }) = self.0.clone() else { return Ok(()) };
+        orders.change(|orders| orders.awaited_revision = orders.awaited_revision.max(revision));
+
         let is_decided =
             |it: &Progress| it.revision >= revision || it.health(clock::now().instant).reason().is_some();
         drop(timeout(WRITE_MAX, progress.wait_for(is_decided)).await);
@@ -180,6 +191,13 @@ impl SharedOrders {
         let mut orders = self.orders.lock();
         self.changed.wait_while(&mut orders, |it| it.unsaved.is_none() && it.end.is_none());
         Some((orders.unsaved.take()?, orders.end == Some(End::CleanStop)))
+    }
+
+    /// Lets changes collect for a while, unless the daemon stops, or a command waits for an event after `saved_revision`.
+    fn pause(&self, time: Duration, saved_revision: u64) {
+        let mut orders = self.orders.lock();
+        let can_wait = |it: &mut Orders| it.end.is_none() && it.awaited_revision <= saved_revision;
+        self.changed.wait_while_for(&mut orders, can_wait, time);
     }
 
     /// Orders another attempt after a pause, unless the daemon stops first.
@@ -231,9 +249,13 @@ impl Worker {
         self.journal.crashes = crashes;
         self.journal.open = file.map(|file| OpenJournal { file, saved });
 
+        let mut pace = Pace::default();
         while let Some((settings, has_stopped)) = self.orders.next() {
             match self.write(|journal| journal.save(&log, settings.clone(), has_stopped)) {
-                Some(revision) => self.progress.send_modify(|progress| progress.revision = revision),
+                Some(Written { revision, bytes }) => {
+                    self.progress.send_modify(|progress| progress.revision = revision);
+                    self.orders.pause(pace.pause_after(bytes, clock::now().instant), revision);
+                }
                 None => self.orders.retry(settings),
             }
         }
@@ -255,6 +277,24 @@ pub(super) fn no_response() -> Arc<str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_pause_ends_when_a_command_waits_or_the_daemon_stops() {
+        let (sender, progress) = watch::channel(Progress::default());
+        let saver = Saver { orders: Arc::default(), progress };
+        let orders = Arc::clone(&saver.orders);
+        thread::spawn(move || {
+            for saved_revision in [0, 1] {
+                orders.pause(Duration::from_hours(1), saved_revision);
+                sender.send_modify(|progress| progress.revision += 1);
+            }
+        });
+
+        let status = saver.status();
+        status.wait_saved(1).await.unwrap();
+        assert_eq!(saver.progress.borrow().revision, 1, "the second pause lasts");
+        timeout(test_support::DEADLINE, saver.close(LogSettings::default())).await.unwrap();
+    }
 
     #[test]
     fn a_long_write_is_slow_and_then_failing_and_is_forgotten_after_a_minute() {

@@ -1,0 +1,54 @@
+//! Limits how fast the journal is written, so that a large member that keeps changing can't wear out the disk.
+
+use std::time::{Duration, Instant};
+
+/// The sustained rate. It's enough for about a thousand ordinary events a second.
+const BYTES_PER_SECOND: u64 = 1 << 20;
+/// How far writing may get ahead of that rate without a pause. That covers the start of a cluster of 10,000.
+const CREDIT: Duration = Duration::from_secs(16);
+/// The longest pause, and so the most that a crash can lose because of one.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// When the writes so far would have ended at the sustained rate.
+    busy_until: Option<Instant>,
+}
+
+impl Pace {
+    /// Takes in a write, and returns how long to wait before the next one.
+    pub(super) fn pause_after(&mut self, bytes: u64, now: Instant) -> Duration {
+        let earlier = self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
+        let own = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_SECOND);
+        // What exceeds one pause is forgiven, or a large cluster's start would slow down the next minute's small writes.
+        let ahead = (earlier + own).min(CREDIT + PAUSE_MAX);
+        self.busy_until = Some(now + ahead);
+        ahead.saturating_sub(CREDIT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn a_burst_is_free_and_a_flood_gets_one_mib_a_second() {
+        let mut pace = Pace::default();
+        let began = crate::clock::now().instant;
+        assert_eq!(pace.pause_after(16 * MIB, began), Duration::ZERO);
+
+        let end = (0..100).fold(began, |now, _| now + pace.pause_after(MIB / 2, now));
+        assert_eq!(end - began, Duration::from_secs(50));
+        assert_eq!(pace.pause_after(MIB, end + Duration::from_secs(1)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_huge_write_costs_a_single_short_pause() {
+        let mut pace = Pace::default();
+        let began = crate::clock::now().instant;
+        assert_eq!(pace.pause_after(200 * MIB, began), PAUSE_MAX);
+        assert!(pace.pause_after(1_000, began + PAUSE_MAX) < Duration::from_millis(1));
+    }
+}
