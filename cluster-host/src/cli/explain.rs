@@ -21,6 +21,7 @@ use libcluster_engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
+    filter::overview,
     output::{Colour, age, cause, count, due, missing_text, pairs, plain, quoted, until},
     print_error, print_response,
 };
@@ -60,7 +61,9 @@ pub(super) struct ExplainArgs {
 pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
     let events = client.last_events(&args.node).await?.events;
-    let members = client.members().await?;
+    // Only an address has to be looked for among all members.
+    let is_name = NodeName::try_new(&args.node).is_ok();
+    let members = if is_name { overview(&client).await? } else { client.members().await? };
 
     let nodes = nodes_meant(&args.node, members.members.iter(), &events);
     if nodes.is_empty() && host_and_port(&args.node).0.parse::<IpAddr>().is_ok() {

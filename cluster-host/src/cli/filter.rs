@@ -1,7 +1,8 @@
 //! The options that filter members.
 
 use clap::Args;
-use cluster_client::{FilterError, MemberFilter};
+use cluster_client::{Client, Error as ClientError, FilterError, MemberFilter, Members};
+use cluster_core::SERVICE_ATTRIBUTE;
 
 // No doc comment here: it would replace the command's description.
 #[derive(Debug, Default, Args)]
@@ -33,4 +34,16 @@ impl FilterArgs {
         }
         Ok(filter)
     }
+}
+
+/// Returns what a member list says about the daemon, such as whether it's isolated, without downloading the members.
+pub(super) async fn overview(client: &Client) -> Result<Members, ClientError> {
+    client.members_matching(&of_service("")).await
+}
+
+/// Returns the filter for a service's instances.
+pub(super) fn of_service(name: &str) -> MemberFilter {
+    let mut filter = MemberFilter::default();
+    filter.attributes.push((SERVICE_ATTRIBUTE.to_owned(), name.to_owned()));
+    filter
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use cluster_client::{Forgotten, encode};
-use cluster_core::host_and_port;
+use cluster_core::{NodeName, host_and_port};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -39,7 +39,9 @@ pub(super) struct ForgetArgs {
 
 pub(super) async fn run(args: ForgetArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
-    let mut members = client.members().await?.members;
+    // Only an address has to be looked for among all members.
+    let is_name = NodeName::try_new(&args.node).is_ok();
+    let mut members = if is_name { Vec::new() } else { client.members().await?.members };
     members.retain(|member| {
         member.name.host() == args.node || member.addresses.iter().any(|it| host_and_port(it).0 == args.node)
     });

@@ -19,6 +19,7 @@ pub(super) use self::process::{DaemonProcess, is_same_file};
 use super::{
     ApiArgs, CommandError,
     daemon_user::DaemonUser,
+    filter::overview,
     permissions::{Exposure, RootGroup, check_owner, check_protected},
     print_error,
 };
@@ -119,10 +120,19 @@ impl Machine {
     }
 }
 
+/// Returns a daemon's own node, unless it's a watcher.
+async fn local_member(client: &Client) -> Result<Option<Arc<Member>>, ClientError> {
+    let Some(name) = overview(client).await?.local_node else { return Ok(None) };
+    match client.explain(&name).await {
+        // The node has just been renamed, or the daemon is stopping.
+        Err(error) if error.status() == Some(404) => Ok(None),
+        result => Ok(result?.member),
+    }
+}
+
 impl LocalDaemon {
     async fn ask(instance: Option<Instance>, client: Client) -> Self {
-        let members = client.members().await;
-        let node = members.map(|list| list.members.into_iter().find(|member| member.is_self));
+        let node = local_member(&client).await;
         Self { instance, client, node, file: None }
     }
 

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 
 use super::{
     ApiArgs, CommandError, Exit,
+    filter::of_service,
     machine::{LocalDaemon, choices, fail_with_all},
     output::plain,
     print_error,
@@ -232,8 +233,8 @@ fn print_remaining(out: &mut dyn Write, remaining: Vec<Check>) -> io::Result<()>
 /// The change has succeeded, so a stop hook must not fail if this request does.
 async fn warn_of_last_instance(client: &Client, member: &Member) {
     if let Some(service) = member.attributes.get(SERVICE_ATTRIBUTE)
-        && let Ok(all) = client.members().await
-        && !all.members.iter().any(|other| other.is_up() && other.has_same_service(member))
+        && let Ok(instances) = client.members_matching(&of_service(service)).await
+        && !instances.members.iter().any(|other| other.is_up())
     {
         print_error(&format!(
             "warning: no other instance of {service} is up, so the service has no endpoints"

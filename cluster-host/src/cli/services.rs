@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
+    filter::overview,
     output::{Colour, Table, few, pairs},
     print_error,
 };
@@ -63,8 +64,7 @@ impl ServicesArgs {
 
 pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
-    let list = client.services().await?;
-    if list.isolated {
+    if overview(&client).await?.isolated {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
 
@@ -87,6 +87,7 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
         return Ok(Exit::success_if(!selected.endpoints.is_empty()));
     }
 
+    let list = client.services().await?;
     if args.json {
         writeln!(out, "{}", json!(list))?;
     } else if list.services.is_empty() {

@@ -1,5 +1,6 @@
 //! Tests of the output of the commands, and of their exit codes.
 
+mod downloads;
 mod plugins;
 
 use std::{

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     ApiArgs, CommandError, Exit,
-    filter::FilterArgs,
+    filter::{FilterArgs, overview},
     output::{count, headline},
 };
 use crate::text::{joined, prefixed};
@@ -142,7 +142,12 @@ async fn check(
     filter: &MemberFilter,
     latest: &mut Result<WaitResult, CommandError>,
 ) -> Result<bool, ClientError> {
-    let list = client.members().await?;
+    // Only JSON names the members that can never count, unless time runs out.
+    let mut relevant = MemberFilter::default();
+    if !args.json {
+        relevant.attributes.clone_from(&filter.attributes);
+    }
+    let list = client.members_matching(&relevant).await?;
     *latest = Ok(WaitResult::of(&list, args, filter));
     if latest.as_ref().is_ok_and(|outcome| outcome.reached) {
         return Ok(true);
@@ -172,12 +177,9 @@ async fn check(
 
 /// Polls until the list is out of date, because no event says that a saved member has been confirmed.
 async fn wait_for_confirmation(client: &Client, list: &Members) -> Result<(), ClientError> {
-    // A filter doesn't apply to `unconfirmed`, and this one leaves out nearly all members.
-    let mut few = MemberFilter::default();
-    few.states.push(MemberState::Leaving);
     loop {
         sleep(TRY_INTERVAL).await;
-        let latest = client.members_matching(&few).await?;
+        let latest = overview(client).await?;
         if latest.cursor() != list.cursor() || latest.unconfirmed != list.unconfirmed {
             return Ok(());
         }
@@ -240,13 +242,14 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
 
 impl WaitResult {
     fn of(list: &Members, args: &WaitArgs, filter: &MemberFilter) -> Self {
+        let unconfirmed = BTreeSet::from_iter(&list.unconfirmed);
         let mut missing = Vec::new();
         for member in &list.members {
             let (state, reason) = if let Err(obstacle) = check_member(member, filter)
                 && !counts(member, args, filter)
             {
                 obstacle
-            } else if list.unconfirmed.contains(&member.name) {
+            } else if unconfirmed.contains(&member.name) {
                 ("saved".to_owned(), Some("it has not answered since the daemon restarted".to_owned()))
             } else {
                 continue;
