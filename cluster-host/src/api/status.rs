@@ -87,7 +87,13 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         Demand::Services(names) => Vec::from_iter(names),
         Demand::None | Demand::Any => Vec::new(),
     };
-    Status::builder().services(services).requested_services(requested).checks(checks.0).build()
+    let states = snapshot.members.census().states().iter().filter(|(_, count)| *count > 0);
+    Status::builder()
+        .member_counts(states.map(|(state, count)| (state.to_string(), count)).collect())
+        .services(services)
+        .requested_services(requested)
+        .checks(checks.0)
+        .build()
 }
 
 pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {

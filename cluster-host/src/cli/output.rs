@@ -168,10 +168,15 @@ fn span(duration: Duration) -> String {
 
 /// Returns `3 members: 2 up, 1 down`.
 pub(super) fn members_summary(members: &[Arc<Member>]) -> String {
-    let mut summary = count(members.len(), "member");
+    counts_summary(|state| members.iter().filter(|member| member.state == state).count())
+}
+
+/// Like [`members_summary`], given the number of members in each state.
+pub(super) fn counts_summary(number_in: impl Fn(MemberState) -> usize) -> String {
+    let numbers = STATES.map(number_in);
+    let mut summary = count(numbers.iter().sum(), "member");
     let mut separator = ':';
-    for state in STATES {
-        let number = members.iter().filter(|member| member.state == state).count();
+    for (state, number) in STATES.into_iter().zip(numbers) {
         if number > 0 {
             summary = format!("{summary}{separator} {number} {state}");
             separator = ',';

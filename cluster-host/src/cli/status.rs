@@ -1,6 +1,9 @@
 //! `cluster-host status`
 
-use std::io::{self, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+};
 
 use clap::Args;
 use cluster_client::{Service, Status, StatusCheck, Verdict};
@@ -9,7 +12,7 @@ use serde_json::json;
 use super::{
     ApiArgs, CommandError, Exit,
     machine::LocalDaemon,
-    output::{Colour, headline, members_summary, plain},
+    output::{Colour, counts_summary, headline, members_summary, plain},
     services,
 };
 
@@ -58,20 +61,23 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
         }
 
         // The daemons share their view of the cluster, and so most of their warnings.
-        let Status { services, checks: found, .. } = daemon.client.status().await?;
+        let Status { member_counts, services, checks: found, .. } = daemon.client.status().await?;
         for check in found {
             if check.result != Verdict::Pass && !checks.contains(&check) {
                 checks.push(check);
             }
         }
         if overview.is_none() {
-            overview = Some((daemon.client.members().await?.members, services));
+            overview = Some((daemon, member_counts, services));
         }
     }
 
-    let (members, services) = overview.unwrap_or_default();
+    let (first, member_counts, services) = match overview {
+        Some((daemon, member_counts, services)) => (Some(daemon), member_counts, services),
+        None => (None, BTreeMap::new(), Vec::new()),
+    };
     if args.json {
-        let local = members.iter().find(|member| member.is_self);
+        let local = first.and_then(LocalDaemon::member);
         writeln!(
             out,
             "{}",
@@ -84,7 +90,14 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
         for node in nodes {
             writeln!(out, "this node: {} is {}", node.name, colour.word(node.state.as_str()))?;
         }
-        writeln!(out, "cluster:   {}\n", members_summary(&members))?;
+        let summary = match first {
+            // An older daemon doesn't count its members.
+            Some(daemon) if member_counts.is_empty() => {
+                members_summary(&daemon.client.members().await?.members)
+            }
+            _ => counts_summary(|state| member_counts.get(state.as_str()).copied().unwrap_or(0)),
+        };
+        writeln!(out, "cluster:   {summary}\n")?;
         print_services(out, services, colour)?;
         print_warnings(out, &checks, colour)?;
     }

@@ -1,5 +1,7 @@
 //! A daemon's own summary of its health and its cluster's.
 
+use std::collections::BTreeMap;
+
 use cluster_core::{NodeName, TopologyName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
@@ -11,6 +13,10 @@ use typed_builder::TypedBuilder;
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[non_exhaustive]
 pub struct Status {
+    /// The number of members in each state that has any. It is absent if there are none, or if the daemon is too old to say.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[builder(default)]
+    pub member_counts: BTreeMap<String, usize>,
     /// Services in the order of their names.
     pub services: Vec<Service>,
     /// The services whose endpoints clients have asked for, in lower case. The warnings about paths and addresses cover

@@ -50,6 +50,7 @@ async fn a_short_answer_takes_a_short_download() {
         ("explain n1@h", "n1@h"),
         ("forget missing@h", "missing@h"),
         ("services db", "a@h"),
+        ("status", "1001 members: 1001 up"),
         ("wait --members 1 --service db", "1 member is up"),
     ] {
         let mut out = Vec::new();
@@ -57,6 +58,7 @@ async fn a_short_answer_takes_a_short_download() {
             CliCommand::Explain(args) => explain::run(args, &mut out).await,
             CliCommand::Forget(args) => forget::run(args, &mut out).await,
             CliCommand::Services(args) => services::run(args, &mut out).await,
+            CliCommand::Status(args) => status::run(args, &mut out).await,
             CliCommand::Wait(args) => wait::run(args, &mut out).await,
             other => panic!("{other:?}"),
         };
