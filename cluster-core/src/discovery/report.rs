@@ -394,6 +394,7 @@ impl Topology {
             if absence.is_some() {
                 known.listed_by = ListedBy::Unknown;
                 self.unconfirmed.remove(known.node.name());
+                self.held.remove(known.node.name());
             }
             known.listed_by.insert(part);
             known.status = Status::Confirmed;

@@ -85,6 +85,8 @@ pub(crate) struct Topology {
     pub(super) nodes: BTreeMap<NodeName, ReportedNode>,
     /// Names of the nodes that are not confirmed.
     pub(super) unconfirmed: BTreeSet<NodeName>,
+    /// Those of them that only empty answers have lacked. Every input asks whether there are any.
+    pub(super) held: BTreeSet<NodeName>,
     pub(super) parts: Parts,
     pub(super) trouble: Trouble,
     /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
@@ -186,6 +188,7 @@ impl Topology {
             spec,
             nodes: BTreeMap::new(),
             unconfirmed: BTreeSet::new(),
+            held: BTreeSet::new(),
             parts: Parts::default(),
             trouble: Trouble::None,
             awaits_list: true,
@@ -342,8 +345,7 @@ impl Topology {
 
     /// Whether we're holding on to nodes although every answer since their last one has been empty.
     pub(crate) fn is_held(&self) -> bool {
-        let held = Some(Absence::Missing { others_since: None });
-        self.unconfirmed().any(|(_, node)| node.absence() == held)
+        self.held.iter().any(|name| !self.is_local(name))
     }
 
     /// Returns when a node was last reported.
@@ -397,6 +399,7 @@ impl Topology {
     pub(crate) fn remove(&mut self, node: &NodeName) {
         self.set_removal(node, None);
         self.unconfirmed.remove(node);
+        self.held.remove(node);
         let removed = self.nodes.remove(node);
         if self.is_local(node) {
             self.removed_local = removed;
@@ -432,6 +435,7 @@ impl Topology {
             node.paused_at = None;
             node.is_learned = false;
             self.unconfirmed.insert(name.clone());
+            self.held.remove(name);
         }
 
         self.forget_parts(now.instant);
@@ -552,6 +556,11 @@ impl Topology {
             node.status = Status::Unconfirmed { absence, since };
             node.paused_at = None;
             self.unconfirmed.insert(name.clone());
+            if absence == (Absence::Missing { others_since: None }) {
+                self.held.insert(name.clone());
+            } else {
+                self.held.remove(name);
+            }
         }
     }
 

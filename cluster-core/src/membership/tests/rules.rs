@@ -56,6 +56,8 @@ pub(super) fn check_members(membership: &Membership) {
         for node in topology.names() {
             assert!(membership.members.contains_key(node), "{name} has {node}, which is not a member");
         }
+        let held = Some(Absence::Missing { others_since: None });
+        assert_eq!(topology.is_held(), topology.unconfirmed().any(|(_, node)| node.absence() == held));
     }
     for member in membership.members.values().filter(|member| !member.is_self) {
         let evidence = membership.evidence(&member.name);
