@@ -97,7 +97,7 @@ impl Topology {
         }
 
         listed.retain(|node| self.get(node.name()).is_none());
-        listed.truncate(self.room());
+        listed.truncate(self.room(listed.len()));
         for node in listed {
             let name = node.name().clone();
             changes.push(NodeChange::new(&name));

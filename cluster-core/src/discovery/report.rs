@@ -410,7 +410,7 @@ impl Topology {
         }
         let Confirmation { now, part } = confirmation;
         let local = nodes.extract_if(.., |node| self.is_local(node.name())).next();
-        let room = self.room();
+        let room = self.room(nodes.len());
         accepted.refused = nodes.len().saturating_sub(room);
         nodes.truncate(room);
         nodes.extend(local);
@@ -429,16 +429,22 @@ impl Topology {
         }
     }
 
-    /// Returns how many new nodes the topology can take.
+    /// Returns how many new nodes the topology can take, up to `wanted`.
     ///
     /// Only confirmed nodes count toward `members_max`, so that a rollout can replace every node at once. Including the
     /// missing ones, the limit is twice that. Silent nodes that are down get evicted when room is needed.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn room(&self, wanted: usize) -> usize {
         let max = self.spec.members_max;
         let all = self.remote_count();
+        // Only a topology near its limit has to read its unconfirmed nodes.
+        if all.saturating_add(wanted) <= max {
+            return wanted;
+        }
+
         let confirmed = all.saturating_sub(self.unconfirmed().count());
         let silent = self.unconfirmed().filter(|(_, node)| node.is_evictable()).count();
-        max.saturating_sub(confirmed).min(max.saturating_mul(2).saturating_sub(all.saturating_sub(silent)))
+        let with_missing = max.saturating_mul(2).saturating_sub(all.saturating_sub(silent));
+        max.saturating_sub(confirmed).min(with_missing).min(wanted)
     }
 }
 
