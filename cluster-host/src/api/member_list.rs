@@ -11,14 +11,14 @@ use cluster_core::{Cursor, Member, NodeName, Snapshot};
 use futures_util::stream;
 use serde::Serialize;
 
-use super::response::CHUNK_BYTES;
+use super::{response::CHUNK_BYTES, selection::Listed};
 
-/// A snapshot's members, wrapped in a head and a tail.
+/// Members, wrapped in a head and a tail.
 pub(super) struct MemberList {
     format: ListFormat,
     /// The text before the first member. Empty once written.
     head: Vec<u8>,
-    snapshot: Snapshot,
+    members: Listed,
     /// The last member written so far.
     last: Option<NodeName>,
     tail: Vec<u8>,
@@ -34,10 +34,15 @@ enum ListFormat {
 
 impl MemberList {
     /// Creates the response to `/v1/members`.
-    pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
+    pub(super) fn json(
+        cursor: Cursor,
+        snapshot: &Snapshot,
+        members: Listed,
+        local_node: Option<NodeName>,
+    ) -> Self {
         // A filter doesn't apply to `unconfirmed`, so that a client can poll it without receiving every member.
         let unconfirmed = snapshot.unconfirmed.iter().cloned().collect();
-        let unwatched = snapshot.unwatched.iter().filter(|name| snapshot.members.contains_key(name.as_str()));
+        let unwatched = snapshot.unwatched.iter().filter(|name| members.contains(name));
         let list = Members::builder()
             .epoch(cursor.epoch)
             .revision(cursor.revision)
@@ -48,35 +53,31 @@ impl MemberList {
             .unwatched(unwatched.cloned().collect())
             .members(Vec::new())
             .build();
-        Self::between(&list, snapshot)
+        Self::between(&list, members)
     }
 
     /// Creates a list with one line per member.
-    pub(super) fn text(snapshot: Snapshot) -> Self {
-        Self { format: ListFormat::Text, head: Vec::new(), snapshot, last: None, tail: Vec::new() }
+    pub(super) fn text(members: Listed) -> Self {
+        Self { format: ListFormat::Text, head: Vec::new(), members, last: None, tail: Vec::new() }
     }
 
     /// Creates a server-sent event with all members.
-    pub(super) fn resync(resync: &Resync, snapshot: Snapshot) -> Self {
-        let mut list = Self::between(resync, snapshot);
+    pub(super) fn resync(resync: &Resync, members: Listed) -> Self {
+        let mut list = Self::between(resync, members);
         let fields = format!("id: {}\nevent: resync\ndata: ", resync.cursor);
         list.head.splice(..0, fields.into_bytes());
         list.tail.extend_from_slice(b"\n\n");
         list
     }
 
-    /// Splits a value's JSON at its empty `members` list, so that the snapshot's members can be written there.
-    fn between(value: &impl Serialize, snapshot: Snapshot) -> Self {
+    /// Splits a value's JSON at its empty `members` list, so that the members can be written there.
+    fn between(value: &impl Serialize, members: Listed) -> Self {
         const MEMBERS: &str = r#""members":["#;
         let text = serde_json::to_string(value).unwrap_or_default();
         // The first match is the key: quotes inside strings are escaped.
         let (head, tail) = text.split_once(MEMBERS).unwrap_or((&text, ""));
         let head = [head, MEMBERS].concat().into_bytes();
-        Self { format: ListFormat::Json, head, snapshot, last: None, tail: tail.as_bytes().to_vec() }
-    }
-
-    pub(super) fn revision(&self) -> u64 {
-        self.snapshot.revision
+        Self { format: ListFormat::Json, head, members, last: None, tail: tail.as_bytes().to_vec() }
     }
 
     pub(super) fn into_body(self) -> Body {
@@ -92,7 +93,7 @@ impl MemberList {
     pub(super) fn write_chunk(&mut self, chunk: &mut Vec<u8>) -> bool {
         chunk.append(&mut self.head);
         let mut last = self.last.take();
-        for member in self.snapshot.members.after(last.as_ref()) {
+        for member in self.members.after(last.as_ref()) {
             if chunk.len() >= CHUNK_BYTES {
                 self.last = last;
                 return false;

@@ -27,7 +27,7 @@ use super::{
     prometheus_sd::TargetsQuery,
     reload::reload_result,
     response::{EVENT_STREAM, JSON, TEXT, respond, respond_json},
-    selection::{Selection, matching},
+    selection::{Listed, Selection, matching},
     sse::{End, EventEncoder, EventStream},
 };
 use crate::{
@@ -142,20 +142,19 @@ async fn members(
         }
     }
 
-    let (cursor, mut snapshot) = state.backend.log().latest();
+    let (cursor, snapshot) = state.backend.log().latest();
     require_topologies(&snapshot, &filter)?;
-    // Unlike JSON, plain text cannot show that the list is incomplete.
-    if wants_text && matching(&snapshot, &filter).is_empty() {
-        require_known(&snapshot, &filter)?;
-    }
-    if filter != MemberFilter::default() {
-        snapshot.members = matching(&snapshot, &filter).into_iter().cloned().collect();
+    let members = Listed::new(&snapshot, &filter);
+    if !wants_text {
+        let list = MemberList::json(cursor, &snapshot, members, state.backend.node());
+        return Ok(respond(JSON, list.into_body()));
     }
 
-    if !wants_text {
-        return Ok(respond(JSON, MemberList::json(cursor, snapshot, state.backend.node()).into_body()));
+    // Unlike JSON, plain text cannot show that the list is incomplete.
+    if members.is_empty() {
+        require_known(&snapshot, &filter)?;
     }
-    let mut response = respond(TEXT, MemberList::text(snapshot).into_body());
+    let mut response = respond(TEXT, MemberList::text(members).into_body());
     if let Ok(cursor) = HeaderValue::try_from(cursor.to_string()) {
         response.headers_mut().insert(X_CURSOR, cursor);
     }

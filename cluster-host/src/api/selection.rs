@@ -12,6 +12,44 @@ use cluster_core::{
     SERVICE_ATTRIBUTE, Snapshot, Start,
 };
 
+/// The members that a list has, in the order of their names.
+pub(super) enum Listed {
+    /// All of them, shared with a snapshot.
+    All(MemberMap),
+    Matching(Vec<Arc<Member>>),
+}
+
+impl Listed {
+    pub(super) fn new(snapshot: &Snapshot, filter: &MemberFilter) -> Self {
+        if *filter == MemberFilter::default() {
+            return Self::All(snapshot.members.clone());
+        }
+        Self::Matching(matching(snapshot, filter).into_iter().cloned().collect())
+    }
+
+    /// Returns the members whose names sort after this one, or all of them.
+    pub(super) fn after(&self, name: Option<&NodeName>) -> Box<dyn Iterator<Item = &Arc<Member>> + '_> {
+        match self {
+            Self::All(members) => Box::new(members.after(name)),
+            Self::Matching(members) => {
+                let start = members.partition_point(|member| Some(&member.name) <= name);
+                Box::new(members.iter().skip(start))
+            }
+        }
+    }
+
+    pub(super) fn contains(&self, name: &NodeName) -> bool {
+        match self {
+            Self::All(members) => members.contains_key(name),
+            Self::Matching(members) => members.binary_search_by_key(&name, |member| &member.name).is_ok(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.after(None).next().is_none()
+    }
+}
+
 /// Some members that include all those that match a filter.
 type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Member>> + 'a>;
 
@@ -75,10 +113,10 @@ impl Selection {
         Some(selection)
     }
 
-    /// Removes the members that don't match from a resync's snapshot.
-    pub(super) fn restrict(&mut self, snapshot: &mut Snapshot) {
+    /// Returns the matching members for a resync, which are then the ones that the client has.
+    pub(super) fn resync(&mut self, snapshot: &Snapshot) -> Listed {
         self.start_from(snapshot);
-        snapshot.members = matching(snapshot, &self.filter).into_iter().cloned().collect();
+        Listed::new(snapshot, &self.filter)
     }
 
     /// Returns whether to send `event` to the client.
@@ -163,6 +201,10 @@ mod tests {
             let expected = Vec::from_iter(snapshot.members.values().filter(|member| filter.matches(member)));
             assert!(!expected.is_empty());
             assert_eq!(matching(&snapshot, &filter), expected, "{query}");
+
+            let listed = Listed::new(&snapshot, &filter);
+            assert_eq!(Vec::from_iter(listed.after(Some(&expected[0].name))), expected[1..], "{query}");
+            assert!(snapshot.members.values().all(|it| listed.contains(&it.name) == filter.matches(it)));
         }
     }
 

@@ -19,8 +19,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{
-    backend::BoxFuture, connections::Shutdown, counters::SubscriberGuard, member_list::MemberList,
-    response::CHUNK_BYTES, selection::Selection,
+    backend::BoxFuture,
+    connections::Shutdown,
+    counters::SubscriberGuard,
+    member_list::MemberList,
+    response::CHUNK_BYTES,
+    selection::{Listed, Selection},
 };
 use crate::clock;
 
@@ -57,7 +61,10 @@ enum Unsent {
         after: Cursor,
         last: u64,
     },
-    Resync(MemberList),
+    Resync {
+        list: MemberList,
+        revision: u64,
+    },
 }
 
 impl End {
@@ -136,20 +143,22 @@ impl EventStream {
                     Poll::Pending => return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into())),
                 },
             };
-            let Some(mut delivery) = delivery else { return Poll::Ready(None) };
-            if let (Some(selection), Delivery::Resync { snapshot, .. }) = (&mut self.selection, &mut delivery)
-            {
-                selection.restrict(snapshot);
-            }
+            let Some(delivery) = delivery else { return Poll::Ready(None) };
             let revision_max = if let End::At(end) = self.end { end.revision } else { u64::MAX };
-            self.unsent = Unsent::new(delivery, self.subscription.cursor(), revision_max);
+            self.unsent =
+                Unsent::new(delivery, self.subscription.cursor(), revision_max, self.selection.as_mut());
         }
     }
 }
 
 impl Unsent {
     /// Wraps a delivery that ends at `end`, leaving out events after `revision_max`.
-    fn new(delivery: Delivery<Event, Snapshot>, end: Cursor, revision_max: u64) -> Self {
+    fn new(
+        delivery: Delivery<Event, Snapshot>,
+        end: Cursor,
+        revision_max: u64,
+        selection: Option<&mut Selection>,
+    ) -> Self {
         match delivery {
             Delivery::Events(batch) => {
                 let revision = batch.last().saturating_sub(batch.len() as u64);
@@ -160,7 +169,11 @@ impl Unsent {
             Delivery::Resync { snapshot, reason, .. } => {
                 let reason = reason.map(|reason| reason.to_string());
                 let resync = Resync::new(end, Vec::new(), reason, clock::now().wall).with_status(&snapshot);
-                Self::Resync(MemberList::resync(&resync, snapshot))
+                let members = match selection {
+                    Some(selection) => selection.resync(&snapshot),
+                    None => Listed::All(snapshot.members),
+                };
+                Self::Resync { list: MemberList::resync(&resync, members), revision: end.revision }
             }
         }
     }
@@ -173,10 +186,10 @@ impl Unsent {
     ) -> Option<(Bytes, u64)> {
         let (chunk, revision, is_complete) = match self {
             Self::Nothing => return None,
-            Self::Resync(list) => {
+            Self::Resync { list, revision } => {
                 let mut chunk = Vec::new();
                 let is_complete = list.write_chunk(&mut chunk);
-                (chunk.into(), list.revision(), is_complete)
+                (chunk.into(), *revision, is_complete)
             }
             Self::Events { batch, after, last } => {
                 let chunk = match selection {
