@@ -39,7 +39,10 @@ GOAL_COLUMNS = {"Goal", "Ratio", "Ratio to no load", "Worse"}
 GOAL_MARKS = re.compile(r" \*\*MISSED\*\*| \(goal: [^)]*\)| \((under |over )?\d+\.\d+\)")
 # The commands of each benchmark. The last command prints the tables.
 BENCHMARKS = {
-    **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
+    **{
+        name: [[TARGET / "release" / name]]
+        for name in "plugin_process footprint sse strategies kubernetes erlang".split()
+    },
     "newcomer": [["scripts/isolated.sh", *PYTHON, "tests.lab.newcomer", "--program", BUNDLE]],
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
