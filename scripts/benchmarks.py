@@ -44,6 +44,7 @@ BENCHMARKS = {
         for name in "plugin_process footprint sse strategies kubernetes erlang".split()
     },
     "newcomer": [["scripts/isolated.sh", *PYTHON, "tests.lab.newcomer", "--program", BUNDLE]],
+    "scale": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
     "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *STATE_OPTIONS]],

@@ -186,7 +186,7 @@ def request(port, path, body=None):
 
 def count_answers(port, name, kind=A):
     """Sends a query with EDNS, without which Consul returns only three records."""
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in (name, "service", "consul", ""))
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.service.consul.".split("."))
     opt = struct.pack(">BHHIH", 0, 41, 1232, 0, 0)
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.settimeout(DEATH_SECONDS_MAX)

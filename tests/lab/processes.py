@@ -83,8 +83,13 @@ def read_lines(process):
 
 
 def cpu_seconds(process):
-    """Reads the clock of a process, as clock_getcpuclockid(3) computes it on Linux. It ends with `wait` or `poll`."""
-    return time.clock_gettime(~process.pid << 3 | 2) if process.returncode is None else 0
+    """Reads the clock of a child process. It ends with `wait` or `poll`."""
+    return cpu_seconds_of(process.pid) if process.returncode is None else 0
+
+
+def cpu_seconds_of(pid: int) -> float:
+    """Reads the clock of a process, as clock_getcpuclockid(3) computes it on Linux."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def memory_of(processes):

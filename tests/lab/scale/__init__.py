@@ -1,0 +1,1 @@
+"""The benchmark of what each operation costs as the cluster grows."""

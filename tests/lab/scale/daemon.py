@@ -1,0 +1,178 @@
+"""A daemon with a state directory, DNS and hooks, whose members come from two files."""
+
+import itertools
+import json
+import os
+import resource
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import suppress
+from queue import Queue
+
+from tests.lab.clock import wait_for
+from tests.lab.load import SOA, WAIT_SECONDS_MAX, A, count_answers, request
+from tests.lab.processes import cpu_seconds, end, spawn
+from tests.lab.scale.costs import Subject
+from tests.lab.scale.site import HOOK_PORT, SERVICE, Shape, Site, address, write_list
+
+# The members of the short list. Each of the last two has a hook.
+FEW = ["plain", "hooked", "debounced"]
+
+numbers = itertools.count(1)
+
+
+class Daemon(Subject):
+    """Single changes come from a short list of their own, so that reading the long one isn't part of their cost."""
+
+    def __init__(self, site: Site, shape: Shape, size: int) -> None:
+        super().__init__(site, shape, size)
+        number = next(numbers)
+        self.label = f"d{number}"
+        self.port = 9000 + number
+        self.dns_port = 9500 + number
+        self.home = site.directory / self.label
+        self.api = f"unix:{self.home}/api.sock"
+        self.config = self.home / "etc/cluster.toml"
+        self.streams: dict[str, Iterator[bytes]] = {}
+        self.ended_seconds = 0.0
+
+        self.lists = {
+            "long": [shape.node(number, f"{self.label}.test") for number in range(size)],
+            "short": [
+                dict(name=f"{name}@{address(size + index)}", attributes=dict(service=SERVICE))
+                for index, name in enumerate(FEW)
+            ],
+        }
+        self.config.parent.mkdir(parents=True)
+        for name, nodes in self.lists.items():
+            write_list(self.home / name / "nodes.json", nodes)
+        self.config.write_text(self.configuration())
+        self.config.chmod(0o600)
+        self.start()
+
+    def configuration(self) -> str:
+        topologies = [
+            f"""
+            [topologies.{name}]
+            strategy = "file"
+            config = {{ path = "{self.home / name}/nodes.json", interval = "1h", file_bytes_max = {64 << 20} }}
+            connect = "none"
+            failure_detector = false
+            """
+            for name in self.lists
+        ]
+        hooks = [
+            f"""
+            [[on_event]]
+            name = "{name}"
+            nodes = ["{name}@*"]
+            events = ["node_up", "node_down"]
+            post = "http://127.0.0.1:{HOOK_PORT}/{self.label}/{name}"
+            {option}
+            """
+            for name, option in [("hooked", ""), ("debounced", 'debounce = "10ms"')]
+        ]
+        head = f"""
+            node = {{ name = "local@127.0.0.1", service = "local", port = {HOOK_PORT} }}
+            state.directory = "{self.home}/state"
+            dns = {{ listen = "127.0.0.1:{self.dns_port}", domain = "consul" }}
+            """
+        return "".join([head, *topologies, *hooks])
+
+    def start(self) -> None:
+        """Returns once the daemon has all members, and DNS can return them."""
+        command = [self.site.program, "run", "--config", self.config, "--plugins", self.site.plugins]
+        command += ["--listen", self.api, "--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
+        self.process = spawn(command, env={**os.environ, "HOME": self.home})
+        self.callback(end, self.process)
+
+        def has_members() -> bool:
+            assert self.process.poll() is None, "the daemon has exited"
+            with suppress(OSError):
+                topologies = json.loads(self.get("/v1/topologies"))["topologies"]
+                return sum(it["members"] for it in topologies if it["last_success"]) == self.size + len(FEW)
+            return False
+
+        wait_for("the members", has_members, poll_seconds=0.05)
+        if self.shape.has_host_names:
+            self.site.resolver.answer(self.label, self.size)
+        wait_for("an answer from DNS", lambda: count_answers(self.dns_port, SERVICE), poll_seconds=0.05)
+        # The first serial doesn't depend on the members, so it says nothing about the cost of the others.
+        self.ask(SERVICE, SOA)
+
+    def restart(self, keeps_state: bool) -> int:
+        self.reset()
+        self.ended_seconds -= children_cpu_seconds()
+        self.process.terminate()
+        self.process.wait(WAIT_SECONDS_MAX)
+        self.ended_seconds += children_cpu_seconds()
+
+        self.site.resolver.forget(self.label)
+        if not keeps_state:
+            shutil.rmtree(self.home / "state")
+        self.start()
+        return self.size
+
+    def pid(self) -> int:
+        return int(self.process.pid)
+
+    def cpu_seconds(self) -> float:
+        return float(self.ended_seconds + cpu_seconds(self.process))
+
+    def reset(self) -> None:
+        self.streams.clear()
+
+    def get(self, *paths: str) -> bytes:
+        return b"".join(request(self.port, path) for path in paths)
+
+    def ask(self, name: str, kind: int = A) -> int:
+        """Sends a DNS query, and returns the number of records."""
+        records: int = count_answers(self.dns_port, name, kind)
+        assert records, f"DNS has no records for {name}"
+        return records
+
+    def command(self, *words: str) -> bytes:
+        """Runs the command line, whose CPU time counts too. A negative result is as good as any."""
+        self.ended_seconds -= children_cpu_seconds()
+        result = subprocess.run([self.site.program, *words, "--api", self.api], capture_output=True)
+        self.ended_seconds += children_cpu_seconds()
+        assert result.returncode <= 1 and result.stdout, result
+        return result.stdout
+
+    def flip(self, topology: str = "short", index: int = 0) -> None:
+        """Takes a member down or brings it back up, and waits for the event."""
+        events = self.stream("/v1/events?topology=short" if topology == "short" else f"/v1/events?{self.cursor()}")
+        node = self.lists[topology][index]
+        node["ready"] = not node.get("ready", True)
+        write_list(self.home / topology / "nodes.json", self.lists[topology])
+        kind = b'"node_up"' if node["ready"] else b'"node_down"'
+        next(data for data in events if kind in data and node["name"].encode() in data)
+
+    def cursor(self) -> str:
+        return "since={epoch}:{revision}".format(**json.loads(self.get("/v1/hooks")))
+
+    def stream(self, path: str) -> Iterator[bytes]:
+        """Returns the data of a stream's events, apart from an initial list. It stays open until the next `reset`."""
+        if path not in self.streams:
+            self.streams[path] = self.read_stream(path)
+            if "since=" not in path:
+                next(self.streams[path])
+        return self.streams[path]
+
+    def read_stream(self, path: str) -> Iterator[bytes]:
+        with socket.create_connection(("127.0.0.1", self.port), WAIT_SECONDS_MAX) as client:
+            client.sendall(f"GET {path} HTTP/1.0\r\nhost: 127.0.0.1:{self.port}\r\n\r\n".encode())
+            yield from (line for line in client.makefile("rb") if line.startswith(b"data: "))
+
+    def run_hook(self, name: str) -> int:
+        """Changes the member that a hook is about, and returns the size of the hook's request."""
+        requests = self.site.hooks.received[f"/{self.label}/{name}"] = Queue()
+        self.flip(index=FEW.index(name))
+        return requests.get(timeout=WAIT_SECONDS_MAX)
+
+
+def children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
