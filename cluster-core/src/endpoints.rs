@@ -321,14 +321,23 @@ impl<'a> Selected<'a> {
         if old_attributes != new_attributes {
             return None;
         }
+        Self::changed_instances(old, new)
+    }
 
+    /// Like [`changed_services`](Self::changed_services), for queries that don't prefer an attribute of the local node.
+    #[must_use]
+    pub fn changed_instances(old: &Snapshot, new: &Snapshot) -> Option<BTreeSet<String>> {
         let mut services = BTreeSet::new();
         for name in Self::changed_members(old, new)? {
             for snapshot in [old, new] {
                 let Some(member) = snapshot.members.get(name) else { continue };
-                // These members don't show which services they belong to.
-                if has_no_service(member) && (member.is_self || snapshot.reach.undescribed.contains(name)) {
+                // Such a member doesn't show which services it belongs to.
+                if has_no_service(member) && snapshot.reach.undescribed.contains(name) {
                     return None;
+                }
+                if is_bare_local(member) {
+                    let including = snapshot.topologies.iter().filter(|(_, status)| status.includes_self);
+                    services.extend(including.map(|(name, _)| name.as_str().to_ascii_lowercase()));
                 }
                 services.extend(member.services().map(str::to_ascii_lowercase));
             }

@@ -677,11 +677,26 @@ fn a_preference_gives_the_nearby_endpoints_or_else_all() {
 }
 
 #[test]
-fn a_change_of_the_local_nodes_attributes_concerns_all_services() {
+fn a_change_of_the_local_nodes_attributes_concerns_other_services_only_through_preferences() {
     let mut daemon = in_two_zones();
     let before = daemon.membership.snapshot();
     daemon.membership.set_local(zoned("w3", "b"), daemon.now);
 
     assert_eq!(answer(&daemon, &ServiceQuery::from("d").prefer("zone")), "2");
     assert_eq!(Selected::changed_services(&before, &daemon.membership.snapshot()), None);
+    assert_eq!(
+        Selected::changed_instances(&before, &daemon.membership.snapshot()),
+        Some(["w".to_owned()].into())
+    );
+}
+
+#[test]
+fn a_local_node_without_a_service_concerns_only_the_topologies_that_list_it() {
+    let mut daemon = Daemon::formed(Some("w3"));
+    daemon.membership.set_local(Node::new(name("w3")), daemon.now);
+    let before = daemon.check("list", "3").membership.snapshot();
+
+    daemon.membership.set_local(Node::new(name("w3")).with_not_ready(), daemon.now);
+    let after = daemon.check("list", "").membership.snapshot();
+    assert_eq!(Selected::changed_services(&before, &after), Some(["list".to_owned()].into()));
 }
