@@ -314,19 +314,10 @@ impl<'a> Selected<'a> {
 
     /// Returns the services whose endpoints may differ between two snapshots, in lower case, or `None` if that goes
     /// for all services. The cost depends on how much has changed, not on the number of members.
+    ///
+    /// A query that [prefers](crate::Preference) the local node's value of an attribute depends on that node too.
     #[must_use]
     pub fn changed_services(old: &Snapshot, new: &Snapshot) -> Option<BTreeSet<String>> {
-        // Any query may prefer the instances that share one of the local node's attributes.
-        let [old_attributes, new_attributes] = [old, new].map(|it| it.local().map(|local| &local.attributes));
-        if old_attributes != new_attributes {
-            return None;
-        }
-        Self::changed_instances(old, new)
-    }
-
-    /// Like [`changed_services`](Self::changed_services), for queries that don't prefer an attribute of the local node.
-    #[must_use]
-    pub fn changed_instances(old: &Snapshot, new: &Snapshot) -> Option<BTreeSet<String>> {
         let mut services = BTreeSet::new();
         for name in Self::changed_members(old, new)? {
             for snapshot in [old, new] {

@@ -683,9 +683,8 @@ fn a_change_of_the_local_nodes_attributes_concerns_other_services_only_through_p
     daemon.membership.set_local(zoned("w3", "b"), daemon.now);
 
     assert_eq!(answer(&daemon, &ServiceQuery::from("d").prefer("zone")), "2");
-    assert_eq!(Selected::changed_services(&before, &daemon.membership.snapshot()), None);
     assert_eq!(
-        Selected::changed_instances(&before, &daemon.membership.snapshot()),
+        Selected::changed_services(&before, &daemon.membership.snapshot()),
         Some(["w".to_owned()].into())
     );
 }

@@ -88,6 +88,12 @@ impl Followers {
             Some(services) => services.iter().filter_map(|name| by_service.get(name)).for_each(wake),
             None => by_service.values().for_each(wake),
         }
+
+        let [old_attributes, new_attributes] =
+            [&old, &*snapshot].map(|it| it.local().map(|local| &local.attributes));
+        if old_attributes != new_attributes {
+            by_service.values().filter(|service| service.prefers_local_value()).for_each(wake);
+        }
     }
 
     /// Ends all streams.
@@ -131,6 +137,12 @@ impl Followers {
 }
 
 impl FollowedService {
+    /// Whether a query prefers the instances that share one of the local node's attributes.
+    fn prefers_local_value(&self) -> bool {
+        let mut lists = self.lists.iter().filter_map(Weak::upgrade);
+        lists.any(|list| list.query.prefer.as_ref().is_some_and(|preference| preference.value.is_none()))
+    }
+
     fn subscribe(&mut self, query: ServiceQuery, log: &EventLog) -> (Arc<SharedList>, watch::Receiver<()>) {
         let changes = self.changes.subscribe();
         self.lists.retain(|list| list.strong_count() > 0);
@@ -278,6 +290,24 @@ mod tests {
         let waker = Waker::from(Arc::clone(&woken));
         while stream.as_mut().poll_next(&mut Context::from_waker(&waker)).is_ready() {}
         woken
+    }
+
+    #[tokio::test]
+    async fn the_local_nodes_attributes_only_wake_the_streams_that_prefer_them() {
+        let mut daemon = Daemon::start();
+        let followers = Arc::clone(&daemon.followers);
+        let mut set_zone = |zone| {
+            daemon.membership.set_local(node("app").attribute("zone", zone), clock::now());
+            daemon.followers.log.publish([], daemon.membership.snapshot());
+            daemon.followers.notify();
+        };
+        set_zone("a");
+
+        let mut plain = pin!(followers.follow("db".into(), Timer::Ambient));
+        let mut nearby = pin!(followers.follow(ServiceQuery::from("web").prefer("zone"), Timer::Ambient));
+        let woken = [sleep(plain.as_mut()), sleep(nearby.as_mut())];
+        set_zone("b");
+        assert_eq!(woken.map(|it| it.0.load(Relaxed)), [false, true]);
     }
 
     #[tokio::test]
