@@ -26,7 +26,6 @@ BUNDLE = TARGET / "release/cluster-host"
 # These labs need OTP 29. The other benchmarks use the Erlang on the PATH.
 WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['PATH']}"]
 PODS = [*PROGRAM, "--plugins", "plugins", "--bundle", BUNDLE, "--directory", RESULTS / "pods"]
-STATE_OPTIONS = os.environ.get("STATE_OPTIONS", "").split()
 POWER_LOSS = "power_loss_ends_ten_times_sooner_than_with_a_service"
 DETECTOR_RUNS = [
     "--nodes 50 --setups gossip list serf --steps timing accuracy join cases beam",
@@ -47,7 +46,7 @@ BENCHMARKS = {
     "scale": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
-    "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *STATE_OPTIONS]],
+    "state": [[*PYTHON, "tests.lab.state", *PROGRAM]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
     "many_nodes": [[*PYTHON, "tests.lab.many_nodes", "--directory", TARGET / "many-nodes"]],
@@ -71,8 +70,7 @@ def main():
         return 1
     if "detector" in names:
         (RESULTS / "failure-detection.jsonl").unlink(missing_ok=True)
-    # Other options, such as a comparison with another build, don't belong on the page.
-    is_complete = set(names) == set(BENCHMARKS) and not STATE_OPTIONS
+    is_complete = set(names) == set(BENCHMARKS)
     sections = {"conditions": conditions()} if is_complete else {}
     sections |= {name: run(name) for name in names}
     if failed := [name for name in names if sections[name] is None]:
