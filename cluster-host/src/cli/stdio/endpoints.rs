@@ -8,6 +8,7 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream, SelectAll},
 };
+use libcluster_engine::clock::Timer;
 use serde::{Deserialize, Serialize};
 use tokio::{runtime::Handle, sync::mpsc};
 
@@ -42,11 +43,13 @@ enum Outcome {
 /// Starts the thread that sends the answers. While the parent process doesn't read, it skips to the latest ones.
 pub(super) fn start(runtime: Handle, host: HostHandle) -> io::Result<mpsc::UnboundedSender<Query>> {
     let (sender, mut queries) = mpsc::unbounded_channel();
+    // This thread can outlive the runtime, whose own timers would then panic.
+    let timer = Timer::On(runtime.clone());
     let send_answers = async move {
         let mut all = SelectAll::new();
         loop {
             tokio::select! {
-                Some(query) = queries.recv() => all.push(answers(&host, query)),
+                Some(query) = queries.recv() => all.push(answers(&host, query, timer.clone())),
                 Some(answer) = all.next() => send(&answer)?,
                 else => return io::Result::Ok(()),
             }
@@ -58,9 +61,11 @@ pub(super) fn start(runtime: Handle, host: HostHandle) -> io::Result<mpsc::Unbou
     Ok(sender)
 }
 
-fn answers(host: &HostHandle, query: Query) -> BoxStream<'static, Answer> {
+fn answers(host: &HostHandle, query: Query, timer: Timer) -> BoxStream<'static, Answer> {
     let outcomes = match ServiceQuery::from_parameters(&query.service, &query.parameters) {
-        Ok(valid) => host.engine.follow(valid).map(|update| Outcome::from(update.result.clone())).boxed(),
+        Ok(valid) => {
+            host.engine.follow_with(valid, timer).map(|update| Outcome::from(update.result.clone())).boxed()
+        }
         Err(error) => stream::iter([Outcome::Invalid(error.to_string())]).boxed(),
     };
     outcomes.map(move |outcome| Answer { query: query.clone(), outcome }).boxed()
