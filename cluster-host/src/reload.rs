@@ -201,9 +201,16 @@ impl ConfigReloader {
         self.seen.lock().await.active.config.clone()
     }
 
-    /// Returns the topologies whose plugins were unusable at the last reload, or else at the start.
+    /// Returns the topologies whose plugins were unusable at the last reload, or else at the start, and haven't recovered.
     pub(crate) async fn unusable_plugins(&self) -> Vec<(TopologyName, Reason)> {
-        self.seen.lock().await.active.unusable.clone()
+        let without_plugin = self.targets.engine.topologies_without_plugin();
+        let active = &self.seen.lock().await.active;
+        let has_recovered = |name: &TopologyName| {
+            let strategy =
+                active.desired.topologies.get(name).and_then(|topology| topology.strategy.as_ref());
+            strategy.is_some_and(|strategy| !strategy.has_answered()) && !without_plugin.contains(name)
+        };
+        active.unusable.iter().filter(|(name, _)| !has_recovered(name)).cloned().collect()
     }
 
     /// Returns the daemon's `--instance`, if its table or its file reveals that.

@@ -6,7 +6,7 @@ use cluster_sdk::{
     Secret, SecretError,
     config::{key_path, one_or_many},
 };
-use libcluster_engine::limits::SECRET_BYTES_MIN;
+use libcluster_engine::{UNPROTECTED, limits::SECRET_BYTES_MIN};
 
 use super::{
     LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,
@@ -55,7 +55,7 @@ fn check_topologies(loaded: &LoadedConfig, errors: &mut Problems) {
         if !loaded.config.secret.is_empty() && topology.properties.is_unauthenticated {
             errors.add_with_help(
                 key_path(&topology::path(name), "strategy"),
-                "the cluster secret does not protect this strategy, so any machine on the network could add nodes",
+                UNPROTECTED,
                 "use `authenticated_gossip`, or set `secret` in `config`; to keep accepting nodes without a secret, move \
                  the top-level `secret` into `failure_detector`",
             );

@@ -20,7 +20,7 @@ use self::secret::SECRET_OPTION;
 pub use self::{
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
     plugin::{ResolvedPlugin, Surroundings},
-    secret::secrets_config,
+    secret::{UNPROTECTED, secrets_config},
     seeds::{Seeds, split_seeds},
     topology::{ConnectionLifetime, DesiredConnector, DesiredTopology},
 };

@@ -53,7 +53,7 @@ pub use self::{
     desired::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
         DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange,
-        secrets_config, split_seeds,
+        UNPROTECTED, secrets_config, split_seeds,
     },
     driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},

@@ -429,7 +429,9 @@ impl PluginRegistry {
 
     #[cfg(feature = "loader")]
     pub(crate) fn questions(&self, source: Source<'_>) -> Arc<Questions> {
-        Arc::clone(self.questions.lock().entry(source.to_string()).or_default())
+        let mut all = self.questions.lock();
+        all.retain(|_, questions| !questions.have_ended());
+        Arc::clone(all.entry(source.to_string()).or_default())
     }
 
     /// Asks the guards.

@@ -6,7 +6,7 @@ use cluster_core::TopologyName;
 use cluster_types::{ExportKind, plugin::Configured};
 use libcluster_engine::{
     ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, Seeds, Surroundings,
-    secrets_config, split_seeds,
+    UNPROTECTED, secrets_config, split_seeds,
 };
 use tracing::warn;
 
@@ -178,9 +178,9 @@ impl Topology {
             warn!(topology = %name, details = %warning, "configuration warning");
         }
         if properties.is_unauthenticated {
-            let problem = "the cluster secret does not protect this strategy, so any machine on the network could add \
-                           nodes; use `authenticated_gossip`, or give the strategy its own `secret`";
-            return Err(problem.to_owned());
+            return Err(format!(
+                "{UNPROTECTED}; use `authenticated_gossip`, or give the strategy its own `secret`"
+            ));
         }
 
         let offer = strategy.as_ref().and_then(|strategy| strategy.offer.as_ref());

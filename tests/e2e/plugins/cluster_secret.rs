@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::harness::{
     c_plugin,
-    host::{Host, Launch, Plugins, private_directory},
+    host::{Host, Launch, Plugins, children, private_directory},
 };
 
 const SECRET: &str = "the secret of the tests";
@@ -21,14 +21,11 @@ struct Machine {
 }
 
 impl Machine {
-    /// `properties` is the plugin's answer as a C string. It crashes while loading until the file `repaired` exists.
-    fn start(properties: &str, options: &str, is_repaired: bool) -> Self {
+    /// `properties` is the plugin's answer as a C string. Loading it runs `fault` until the file `repaired` exists.
+    fn start(properties: &str, options: &str, fault: &str) -> Self {
         let data = private_directory();
         let [nodes, starts, repaired] = ["nodes", "starts", "repaired"].map(|name| data.path().join(name));
         fs::write(&nodes, "theirs@h").unwrap();
-        if is_repaired {
-            fs::write(&repaired, "").unwrap();
-        }
 
         let answer = format!(
             "    if (kind == LIBCLUSTER_PROPERTIES) return sink.write(sink.ctx, libcluster_text(\"{properties}\")), LIBCLUSTER_OK;\n\
@@ -40,7 +37,7 @@ impl Machine {
              instance *self = calloc"
         );
         let crash = format!(
-            "__attribute__((constructor)) static void crash(void) {{ if (!fopen({repaired:?}, \"r\")) abort(); }}\n\
+            "#include <unistd.h>\n__attribute__((constructor)) static void crash(void) {{ if (!fopen({repaired:?}, \"r\")) {{ {fault} }} }}\n\
              LIBCLUSTER_EXPORT"
         );
         let plugins = Plugins::with(&[]);
@@ -85,7 +82,7 @@ fn only_a_strategy_that_needs_the_secret_and_has_none_gets_it() {
         (NEEDS_SECRET, ", secret = 'a secret of its own'", Some("a secret of its own")),
         ("{}", "", None),
     ] {
-        let secrets = Machine::start(properties, options, true).secrets();
+        let secrets = Machine::start(properties, options, "").secrets();
         assert_eq!(secrets, [expected.map(str::to_owned)], "{properties}{options}");
     }
 }
@@ -93,9 +90,34 @@ fn only_a_strategy_that_needs_the_secret_and_has_none_gets_it() {
 #[test]
 #[ignore = "waits for two restarts"]
 fn long_a_plugin_that_could_not_be_asked_recovers_and_never_starts_without_the_secret() {
-    let machine = Machine::start(NEEDS_SECRET, "", false);
+    let machine = Machine::start(NEEDS_SECRET, "", "abort();");
     machine.host.wait_health("hall", "degraded", &["SIGABRT"]);
 
     fs::write(machine.file("repaired"), "").unwrap();
     assert_eq!(machine.secrets(), [Some(SECRET.to_owned())]);
+    machine.host.wait_for("a good status", || machine.host.cli("status").status.success().then_some(()));
+}
+
+#[test]
+#[ignore = "waits for a hang, and two restarts"]
+fn long_a_plugin_that_hung_is_asked_again() {
+    let machine = Machine::start(NEEDS_SECRET, "", "pause();");
+    machine.host.wait_health("hall", "degraded", &["did not respond"]);
+    // The next question hangs too, which must not be the last word.
+    machine.host.wait_for("another question", || (!children(&machine.host).is_empty()).then_some(()));
+    machine.host.wait_for("its end", || children(&machine.host).is_empty().then_some(()));
+
+    fs::write(machine.file("repaired"), "").unwrap();
+    assert_eq!(machine.secrets(), [Some(SECRET.to_owned())]);
+}
+
+#[test]
+#[ignore = "waits for two restarts"]
+fn long_a_plugin_that_could_not_be_asked_is_still_refused_if_it_lets_anybody_in() {
+    let machine = Machine::start(r#"{\"is_unauthenticated\":true}"#, ", secret = []", "abort();");
+    machine.host.wait_health("hall", "degraded", &["SIGABRT"]);
+
+    fs::write(machine.file("repaired"), "").unwrap();
+    machine.host.wait_health("hall", "degraded", &["the cluster secret does not protect this strategy"]);
+    assert!(!machine.file("starts").exists());
 }

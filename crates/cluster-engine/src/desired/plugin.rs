@@ -10,7 +10,7 @@ use cluster_types::{
 use serde_json::Value;
 use tracing::warn;
 
-use super::secret::{AskFirst, accepts_secret, find_export, supply_secret};
+use super::secret::{AskFirst, SECRET_OPTION, find_export, has_secret_option, supply_secret};
 use crate::identity::Identity;
 
 /// A strategy or connector whose plugin has been found, and is ready to start.
@@ -58,6 +58,7 @@ impl ResolvedPlugin {
         config: Value,
         surroundings: &Surroundings,
     ) -> Self {
+        let has_own_secret = config.get(SECRET_OPTION).is_some();
         let mut plugin = Self {
             kind,
             name: name.to_owned(),
@@ -73,9 +74,9 @@ impl ResolvedPlugin {
 
         let local = &surroundings.local;
         plugin.problem = match plugin.ask_for_needs(surroundings) {
-            Ok(()) => plugin.validate(local).err(),
+            Ok(()) => plugin.validate(local, has_own_secret).err(),
             Err(error) => {
-                if let Some(secret) = plugin.offered_secret(surroundings) {
+                if let (ExportKind::Strategy, Some(secret)) = (kind, &surroundings.secret) {
                     plugin.handle = Arc::new(AskFirst::new(plugin.handle, secret.clone(), error.clone()));
                 }
                 Some(error)
@@ -111,7 +112,7 @@ impl ResolvedPlugin {
         }
 
         let local = &surroundings.local;
-        if let (Some(offer), Some(secret)) = (&self.offer, self.offered_secret(surroundings)) {
+        if let (Some(offer), Some(secret)) = (&self.offer, &surroundings.secret) {
             supply_secret(&*self.handle, offer, &mut self.config, secret, local)?;
         }
         match self.handle.properties(&self.name, &self.config, local) {
@@ -124,17 +125,25 @@ impl ResolvedPlugin {
             // The ABI lets a plugin ignore the question.
             Err(_) => {}
         }
+
+        if self.properties.needs_secret && !self.offer.as_ref().is_some_and(has_secret_option) {
+            let warning =
+                ConfigError::new("", "the strategy needs the cluster's secret, but has no option `secret`");
+            self.properties.warnings.push(warning.with_help("report it to the plugin's author"));
+        }
         Ok(())
     }
 
-    /// Returns the cluster's secret, if this is a strategy without one of its own.
-    fn offered_secret<'a>(&self, surroundings: &'a Surroundings) -> Option<&'a Value> {
-        let is_offered = self.kind == ExportKind::Strategy && accepts_secret(&self.config);
-        if is_offered { surroundings.secret.as_ref() } else { None }
-    }
+    fn validate(&self, local: &LocalNode, has_own_secret: bool) -> Result<(), PluginError> {
+        let mut errors = self.handle.validate(self.kind, &self.name, &self.config, local)?;
 
-    fn validate(&self, local: &LocalNode) -> Result<(), PluginError> {
-        let errors = self.handle.validate(self.kind, &self.name, &self.config, local)?;
+        // Users wouldn't find this option in their file.
+        if !has_own_secret && self.config.get(SECRET_OPTION).is_some() {
+            for error in errors.iter_mut().filter(|error| error.path == SECRET_OPTION) {
+                error.message =
+                    format!("the strategy asks for the cluster's secret, but refuses it: {}", error.message);
+            }
+        }
         if errors.is_empty() { Ok(()) } else { Err(PluginError::Config(errors)) }
     }
 }

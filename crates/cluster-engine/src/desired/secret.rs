@@ -9,14 +9,18 @@ use cluster_types::{
 use parking_lot::Mutex;
 use serde_json::Value;
 
+/// Why a cluster with a secret refuses a strategy that is unauthenticated.
+pub const UNPROTECTED: &str =
+    "the cluster secret does not protect this strategy, so any machine on the network could add nodes";
+
 /// The option through which a strategy gets the secret.
 pub(super) const SECRET_OPTION: &str = "secret";
 /// The options with which users give a strategy a key of its own.
 const KEY_OPTIONS: [&str; 3] = [SECRET_OPTION, "cookie_file", "cookie_env"];
 
-/// Stands in for a plugin that broke down before it could say whether a strategy needs the secret.
+/// Stands in for a plugin that broke down before it could say how a strategy authenticates.
 ///
-/// Without the secret, the strategy might fall back on another key, and split the cluster. So each start fails until the
+/// The strategy might fall back on another key and split the cluster, or let anybody in. So each start fails until the
 /// plugin has answered, and has the question repeated on another thread.
 pub(super) struct AskFirst {
     plugin: PluginHandle,
@@ -43,8 +47,12 @@ pub fn secrets_config(secrets: &[Secret]) -> Value {
 }
 
 /// Whether a strategy's options leave room for the cluster's secret.
-pub(super) fn accepts_secret(config: &Value) -> bool {
+fn accepts_secret(config: &Value) -> bool {
     config.as_object().is_some_and(|options| KEY_OPTIONS.iter().all(|key| !options.contains_key(*key)))
+}
+
+pub(super) fn has_secret_option(strategy: &Export) -> bool {
+    strategy.schema.get("properties").is_some_and(|options| options.get(SECRET_OPTION).is_some())
 }
 
 /// Returns how a plugin describes a strategy or connector. It only fails if the plugin breaks down.
@@ -65,8 +73,7 @@ pub(super) fn supply_secret(
     secret: &Value,
     local: &LocalNode,
 ) -> Result<(), PluginError> {
-    let has_option = strategy.schema.get("properties").is_some_and(|it| it.get(SECRET_OPTION).is_some());
-    if !has_option {
+    if !has_secret_option(strategy) || !accepts_secret(config) {
         return Ok(());
     }
 
@@ -110,6 +117,9 @@ impl AskFirst {
 fn config_for(plugin: &dyn Plugin, mut start: InstanceArgs, secret: &Value) -> Result<Value, PluginError> {
     if let Some(strategy) = find_export(plugin, start.kind, &start.name)? {
         supply_secret(plugin, &strategy, &mut start.config, secret, &start.local)?;
+    }
+    if unless_declined(plugin.properties(&start.name, &start.config, &start.local))?.is_unauthenticated {
+        return Err(PluginError::Config(vec![ConfigError::new("", UNPROTECTED)]));
     }
     Ok(start.config)
 }

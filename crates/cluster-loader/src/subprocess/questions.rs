@@ -6,6 +6,7 @@ use std::{
     io::{self, Write as _},
     os::unix::net::UnixStream,
     process::{Child, Command, ExitStatus, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -28,9 +29,13 @@ use crate::isolation::ProcessConfig;
 /// How long the process may stay silent.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 
-/// The questions to one plugin, which all of its topologies share.
+/// The questions to one plugin, which all of its topologies share during one check.
 #[derive(Debug, Default)]
-pub(crate) struct Questions(Mutex<State>);
+pub(crate) struct Questions {
+    state: Mutex<State>,
+    /// Whether the check is over. A later question gets a process of its own, since the plugin may have recovered.
+    have_ended: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 enum State {
@@ -69,7 +74,7 @@ impl Questions {
         config: &ProcessConfig,
         prepare: impl FnOnce() -> io::Result<(Command, UnixStream)>,
     ) -> Result<T, PluginError> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if let State::Hung(error) = &*state {
             return Err(error.clone());
         }
@@ -78,7 +83,7 @@ impl Questions {
             State::Open(respondent) if respondent.config == *config => respondent,
             _ => Box::new(prepare().and_then(|it| Respondent::start(it, config)).map_err(not_started)?),
         };
-        match respondent.ask(request) {
+        let response = match respondent.ask(request) {
             Ok((code, body)) => {
                 *state = State::Open(respondent);
                 if code == Code::OK { parse_json(&body) } else { Err(decode_error(code, &body)) }
@@ -92,14 +97,24 @@ impl Questions {
                 *state = State::Hung(PluginError::Died(message.clone()));
                 Err(PluginError::Died(message))
             }
+        };
+
+        if self.have_ended() {
+            *state = State::Idle;
         }
+        response
     }
 
     /// Kills the process, and forgets a hang. It doesn't wait for a question that is in flight.
     pub(crate) fn end(&self) {
-        if let Some(mut state) = self.0.try_lock() {
+        self.have_ended.store(true, Ordering::SeqCst);
+        if let Some(mut state) = self.state.try_lock() {
             *state = State::Idle;
         }
+    }
+
+    pub(crate) fn have_ended(&self) -> bool {
+        self.have_ended.load(Ordering::SeqCst)
     }
 }
 
