@@ -56,7 +56,7 @@ impl Directory {
             return;
         };
         let mut changed = changed.peekable();
-        if changed.peek().is_some() && Selected::changed_instances(&old, snapshot).is_none() {
+        if changed.peek().is_some() && Selected::changed_services(&old, snapshot).is_none() {
             self.cache.expire_provisional();
         }
         for name in changed {
