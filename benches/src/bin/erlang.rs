@@ -13,7 +13,7 @@ use std::{
     error::Error,
     fs,
     io::BufReader,
-    net::{TcpListener, UdpSocket},
+    net::TcpListener,
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
     process::{Command, Stdio},

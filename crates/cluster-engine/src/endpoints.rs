@@ -303,8 +303,8 @@ mod tests {
         };
         set_zone("a");
 
-        let mut plain = pin!(followers.follow("db".into(), Timer::Ambient));
-        let mut nearby = pin!(followers.follow(ServiceQuery::from("web").prefer("zone"), Timer::Ambient));
+        let mut plain = Box::pin(followers.follow("db".into(), Timer::Ambient));
+        let mut nearby = Box::pin(followers.follow(ServiceQuery::from("web").prefer("zone"), Timer::Ambient));
         let woken = [sleep(plain.as_mut()), sleep(nearby.as_mut())];
         set_zone("b");
         assert_eq!(woken.map(|it| it.0.load(Relaxed)), [false, true]);

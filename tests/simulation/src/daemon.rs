@@ -267,7 +267,7 @@ impl Daemon {
                 self.execute(output, is_healthy, &mut work, now);
             }
             while let Some((name, call)) = self.plugins.poll_call() {
-                self.handle_call(name, call, (store, access), &mut work, now);
+                self.handle_call(&name, call, (store, access), &mut work, now);
             }
             self.run_strategies(store, access, &mut work, now);
 
@@ -329,7 +329,7 @@ impl Daemon {
                 work.push(Work::Probe(Probe::Datagram(transmit.to, transmit.datagram)));
             }
             Output::Detector(DetectorOutput::TestPort(id, to, _)) => {
-                work.push(Work::Probe(Probe::Connect(to, id)))
+                work.push(Work::Probe(Probe::Connect(to, id)));
             }
             // There is no name server, so only IP addresses resolve.
             Output::Detector(DetectorOutput::LookUp(lookup)) => {
@@ -369,7 +369,7 @@ impl Daemon {
 
     fn handle_call(
         &mut self,
-        name: String,
+        name: &str,
         call: Call,
         store: (&mut Store, Access),
         work: &mut Vec<Work>,
@@ -377,16 +377,16 @@ impl Daemon {
     ) {
         match call {
             Call::Start(local, host) => {
-                self.plugins.add(name.clone(), host);
-                self.start_instance(&name, work, now);
-                self.update_instance(&name, local, now);
+                self.plugins.add(name.to_owned(), host);
+                self.start_instance(name, work, now);
+                self.update_instance(name, local, now);
             }
-            Call::Update(local) => self.update_instance(&name, local, now),
+            Call::Update(local) => self.update_instance(name, local, now),
             Call::Stop(reason) => {
                 if reason == StopReason::Leave {
-                    self.announce_leave(&name, store, work, now);
+                    self.announce_leave(name, store, work, now);
                 }
-                self.plugins.exit(&name);
+                self.plugins.exit(name);
             }
             Call::Submit(op, operation) => work.push(Work::Submit(op, operation)),
             Call::Cancel(op) => {

@@ -308,7 +308,7 @@ impl FailureDetector {
             }
             DetectorInput::ConnectionTest(test) => self.protocol.handle_connection_test(test, now),
             DetectorInput::Secrets(values) => {
-                self.secrets.apply(values, &mut self.protocol, self.timeout, now)
+                self.secrets.apply(values, &mut self.protocol, self.timeout, now);
             }
         }
         None

@@ -131,7 +131,7 @@ impl DetectorIo {
                 }
             }
             DetectorOutput::DiscardDatagrams => {
-                self.network.discard(|| counters.datagram(DatagramResult::Discarded))
+                self.network.discard(|| counters.datagram(DatagramResult::Discarded));
             }
             DetectorOutput::ReadSecrets(secrets) => {
                 self.secrets = secrets;
