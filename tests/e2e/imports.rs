@@ -163,7 +163,8 @@ fn packages() -> Vec<String> {
     for parent in [".", "crates", "plugins"] {
         for entry in fs::read_dir(root.join(parent)).unwrap().map(Result::unwrap) {
             let name = entry.file_name().into_string().unwrap();
-            if entry.path().join("src").exists() && name != "benches" {
+            let is_crate = ["Cargo.toml", "src"].iter().all(|it| entry.path().join(it).exists());
+            if is_crate && name != "benches" {
                 packages.push(format!("{parent}/{name}"));
             }
         }
