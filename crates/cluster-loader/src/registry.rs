@@ -1,7 +1,9 @@
 //! Lists the available plugins, and finds strategies and connectors by name.
 
+#[cfg(feature = "loader")]
+use std::collections::BTreeMap;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     env::consts::DLL_SUFFIX,
     fmt,
     path::{Path, PathBuf},
