@@ -69,7 +69,7 @@ class Cluster:
 
     def start(self, node):
         # A new home has no saved state of an earlier start.
-        self.homes[node] = tempfile.mkdtemp(dir=self.setup.directory)
+        self.homes[node] = tempfile.mkdtemp(dir=self.setup.disks[node])
         self.up[node] = set()
         self.resume(node)
 

@@ -51,7 +51,10 @@ class Setup:
     def __init__(self, options, size, directory):
         self.options = options
         self.size = size
-        self.directory = directory
+        # Daemons watch their files' directories. In a shared one, each start would wake all the other "machines".
+        self.disks = [directory / str(node) for node in range(size)]
+        for disk in self.disks:
+            disk.mkdir()
         self.secret = base64.b64encode(os.urandom(32)).decode()
         self.nodes = [Node(host=address(node), address=address(node)) for node in range(size)]
         # Addresses without a machine, which are added to the list of nodes or seeds.
@@ -123,7 +126,7 @@ class Daemon(Setup):
     connect = '"none"'
 
     def commands(self, node):
-        config = self.directory / f"{node}.toml"
+        config = self.disks[node] / "cluster.toml"
         config.write_text(self.config(node))
         run = [self.options.program, "run", "--config", config, "--plugins", self.options.plugins]
         # `node updated` has the level debug.
@@ -156,7 +159,7 @@ class Daemon(Setup):
         return [f'strategy = "{self.strategy}"', "[topologies.bench.config]", *self.strategy_options(node)]
 
     def api(self, node):
-        return f"unix:{self.directory}/{node}.sock"
+        return f"unix:{self.disks[node]}/api.sock"
 
     def client(self, node, *arguments):
         return [self.options.program, *arguments, "--api", self.api(node)]
