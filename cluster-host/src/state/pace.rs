@@ -1,9 +1,11 @@
-//! Limits how fast the journal is written, so that a large member that keeps changing can't wear out the disk.
+//! Limits how fast the journal is written, so that members that keep changing can't wear out the disk.
 
 use std::time::{Duration, Instant};
 
 /// The sustained rate. It's enough for about a thousand ordinary events a second.
 const BYTES_PER_SECOND: u64 = 1 << 20;
+/// What a small write counts as. Each one ends with a sync, which costs far more than its bytes.
+const WRITE_MIN: Duration = Duration::from_secs(1);
 /// How far writing may get ahead of that rate without a pause. That covers the start of a cluster of 10,000.
 const CREDIT: Duration = Duration::from_secs(16);
 /// The longest pause, and so the most that a crash can lose because of one.
@@ -21,7 +23,7 @@ impl Pace {
         let earlier = self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
         let own = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_SECOND);
         // What exceeds one pause is forgiven, or a large cluster's start would slow down the next minute's small writes.
-        let ahead = (earlier + own).min(CREDIT + PAUSE_MAX);
+        let ahead = (earlier + own.max(WRITE_MIN)).min(CREDIT + PAUSE_MAX);
         self.busy_until = Some(now + ahead);
         ahead.saturating_sub(CREDIT)
     }
@@ -39,9 +41,17 @@ mod tests {
         let began = crate::clock::now().instant;
         assert_eq!(pace.pause_after(16 * MIB, began), Duration::ZERO);
 
-        let end = (0..100).fold(began, |now, _| now + pace.pause_after(MIB / 2, now));
-        assert_eq!(end - began, Duration::from_secs(50));
+        let end = (0..100).fold(began, |now, _| now + pace.pause_after(2 * MIB, now));
+        assert_eq!(end - began, Duration::from_secs(200));
         assert_eq!(pace.pause_after(MIB, end + Duration::from_secs(1)), Duration::ZERO);
+    }
+
+    #[test]
+    fn after_16_small_writes_there_is_one_a_second() {
+        let mut pace = Pace::default();
+        let began = crate::clock::now().instant;
+        let end = (0..16 + 10).fold(began, |now, _| now + pace.pause_after(500, now));
+        assert_eq!(end - began, Duration::from_secs(10));
     }
 
     #[test]
@@ -49,6 +59,6 @@ mod tests {
         let mut pace = Pace::default();
         let began = crate::clock::now().instant;
         assert_eq!(pace.pause_after(200 * MIB, began), PAUSE_MAX);
-        assert!(pace.pause_after(1_000, began + PAUSE_MAX) < Duration::from_millis(1));
+        assert_eq!(pace.pause_after(1_000, began + PAUSE_MAX), WRITE_MIN);
     }
 }

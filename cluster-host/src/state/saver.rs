@@ -128,7 +128,11 @@ impl Saver {
 
     /// Has the thread catch up with the log.
     pub(super) fn save(&self, settings: LogSettings) {
-        self.orders.change(|orders| orders.unsaved = Some(settings));
+        // If an order is already waiting, the thread is writing or pausing, and needn't wake up for each event.
+        let earlier = self.orders.orders.lock().unsaved.replace(settings);
+        if earlier.is_none() {
+            self.orders.changed.notify_one();
+        }
     }
 
     pub(super) fn status(&self) -> SaveStatus {
