@@ -310,8 +310,9 @@ impl Protocol {
         }
 
         // A few answers are enough for libcluster, because we connect to it. They are also enough for a daemon
-        // whose failure detector fetches the member list from whichever daemon it hears.
-        let needs_all = sender.is_some_and(|it| !it.is_monitored || !self.local.monitored);
+        // whose failure detector fetches the member list from whichever daemon it hears. Each new node causes a short
+        // gap in our monitoring, which mustn't make everybody answer the next one.
+        let needs_all = sender.is_some_and(|it| !it.is_monitored || !self.monitoring.is_announced());
         let needs_answer = sender.map_or(is_new, |it| it.is_alone || (is_new && needs_all));
         if !needs_answer || self.record.is_none() || self.schedule.is_requested() {
             return;
