@@ -96,20 +96,22 @@ def memory_of(processes):
     """Returns the total memory of processes.
 
     The proportional figure splits each shared page among its users. The unreclaimable one is what the kernel can't
-    free without swap. Both include each plugin's private copy in full, although only a part of it is mapped.
+    free without swap. Both include each sealed copy of a plugin in full, although only a part of it is mapped.
     """
     proportional_kib = unreclaimable_kib = 0
+    copies = {}
     for process in processes:
         directory = Path(f"/proc/{process.pid}")
         rollup = (directory / "smaps_rollup").read_text()
         kib = {name: int(value) for name, value in re.findall(r"^(\w+): +(\d+)", rollup, re.MULTILINE)}
-        copies = {}
         for descriptor in (directory / "fd").iterdir():
             # A socket may be closed in the meantime.
             with suppress(FileNotFoundError):
                 if "memfd:" in os.readlink(descriptor):
                     status = descriptor.stat()
                     copies[status.st_ino] = status.st_size / 1024
-        proportional_kib += kib["Pss"] - kib["Pss_Shmem"] + sum(copies.values())
-        unreclaimable_kib += kib["Anonymous"] + sum(copies.values())
+        proportional_kib += kib["Pss"] - kib["Pss_Shmem"]
+        unreclaimable_kib += kib["Anonymous"]
+    proportional_kib += sum(copies.values())
+    unreclaimable_kib += sum(copies.values())
     return dict(proportional_mib=proportional_kib / 1024, unreclaimable_mib=unreclaimable_kib / 1024)

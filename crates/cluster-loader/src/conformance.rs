@@ -6,7 +6,7 @@
 
 mod trial;
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Check, ConfigError, ExportKind, LocalNode,
@@ -107,7 +107,7 @@ fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin),
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;
     let process = ProcessConfig::default();
     let limits = Limits::of(&process);
-    let launcher = Launcher::new(program, Source::File(&inspected), process, std::sync::Arc::default());
+    let launcher = Launcher::new(program, Source::File(&inspected), process, Arc::default());
     // Any other problem with the description is left for the next check to explain.
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));
@@ -115,7 +115,8 @@ fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin),
 
     // What passes here has to work in a plugin process too.
     limits.apply().map_err(|error| failure(&error))?;
-    let plugin = loader::load_open_file(copy.into(), &inspected).map_err(|error| failure(&error))?;
+    let plugin =
+        loader::load_open_file(Arc::new(copy.into()), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
     Ok(((plugin, inspected), text))

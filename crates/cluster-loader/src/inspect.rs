@@ -34,7 +34,7 @@ pub use self::{
     glibc_version::GlibcVersion,
     manifest::PluginManifest,
 };
-use crate::platform;
+use crate::{comparison::has_same_content, platform};
 
 /// With these flags, opening a FIFO doesn't wait for a writer.
 const READ_FLAGS: OFlags =
@@ -200,6 +200,24 @@ impl InspectedPlugin {
         }
         let hash = hash_file(&self.path).map_err(|reason| reason.at(&self.path))?;
         Ok(*self.hash.get_or_init(|| hash))
+    }
+
+    /// Returns the hash if it has been computed.
+    pub(crate) fn known_hash(&self) -> Option<ContentHash> {
+        self.hash.get().copied()
+    }
+
+    /// Returns whether a result of [`open_sealed_copy`] is this plugin. If so, no other content will be from now on.
+    pub(crate) fn accept_copy(&self, file: &File, copy: &Self) -> bool {
+        let Some(hash) = copy.known_hash() else { return false };
+        if copy.handshake != self.handshake {
+            return false;
+        }
+
+        // Reading the file twice catches one that was written to while it was being copied.
+        let is_intact = self.known_hash().is_some()
+            || open_regular(&self.path).is_ok_and(|again| has_same_content(&again, file).unwrap_or(false));
+        is_intact && *self.hash.get_or_init(|| hash) == hash
     }
 
     /// Whether this is other code than an earlier scan found. If that was never used, only the handshakes are compared.

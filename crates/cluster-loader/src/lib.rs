@@ -37,6 +37,7 @@
     allow(dead_code, unused_variables, reason = "only the loader uses some parts")
 )]
 
+mod comparison;
 mod config;
 #[cfg(feature = "loader")]
 mod conformance;

@@ -13,7 +13,7 @@
 
 #![allow(unsafe_code, reason = "a shared library runs code that the compiler cannot check")]
 
-mod shared_copy;
+pub(crate) mod shared_copy;
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -35,9 +35,10 @@ use cluster_sdk::{
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::shared_copy::{SharedCopy, open_shared};
 use crate::{
     error::LoadError,
-    inspect::{self, ContentHash, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
+    inspect::{ContentHash, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
     platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
     private_copy::PrivateCopy,
     source::Source,
@@ -72,17 +73,16 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     }
 
     // A loaded copy stays valid, even if its file has changed since.
-    let hash = plugin.content_hash()?;
-    let loaded = loaded_plugins().get(&hash).copied();
+    let loaded = plugin.known_hash().and_then(|hash| loaded_plugins().get(&hash).copied());
     if let Some(loaded) = loaded {
         return Ok(loaded);
     }
-    let file = open_shared(plugin)?;
+    let copy = open_shared(plugin)?;
 
     // Hold the lock while loading, so that two threads can't load the same code twice.
-    match loaded_plugins().entry(hash) {
+    match loaded_plugins().entry(plugin.content_hash()?) {
         Entry::Occupied(loaded) => Ok(*loaded.get()),
-        Entry::Vacant(entry) => Ok(*entry.insert(load_open_file(file, plugin)?)),
+        Entry::Vacant(entry) => Ok(*entry.insert(load_open_file(copy, plugin)?)),
     }
 }
 
@@ -97,27 +97,13 @@ pub(crate) fn is_static_program() -> bool {
     !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
 }
 
-/// Returns a sealed copy of a plugin that was checked earlier. The file is only read if no copy is open yet.
-pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
-    shared_copy::shared_copy(checked.content_hash()?, || open(checked))
-}
-
-/// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
-pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
-    let path = &checked.path;
-    let hash = checked.content_hash()?;
-    let (copy, plugin) = inspect::open_sealed_copy(path).map_err(|reason| reason.at(path))?;
-
-    // This also catches a file that was written to while it was being copied.
-    if plugin.handshake != checked.handshake || plugin.content_hash()? != hash {
-        return Err(LoadError::Changed(path.clone()));
-    }
-    Ok(copy)
-}
-
 /// Loads an open file that has passed the checks.
-pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
-    let library = if LOADS_DESCRIPTORS { open_descriptor(file, plugin) } else { open_copy(&file, plugin) };
+pub(crate) fn load_open_file(
+    copy: Arc<SharedCopy>,
+    plugin: &InspectedPlugin,
+) -> Result<LoadedPlugin, LoadError> {
+    let library =
+        if LOADS_DESCRIPTORS { open_descriptor(copy, plugin) } else { open_copy(&copy.file, plugin) };
     let entry = find_entry(library?, plugin)?;
     let tables = Source::File(plugin).check_tables(entry)?;
     tracing::debug!(path = %plugin.path.display(), version = plugin.manifest.version, "plugin loaded");
@@ -131,11 +117,11 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<ContentHash, LoadedPlugin>> {
 }
 
 /// Loads a library through its file descriptor, as Linux allows.
-fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
+fn open_descriptor(copy: Arc<SharedCopy>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     // A debugger opens the library by this name too, so the name must not contain `self`.
     let directory = Path::new(DESCRIPTORS).canonicalize().unwrap_or_else(|_| DESCRIPTORS.into());
-    let library = open_library(&directory.join(file.as_raw_fd().to_string()), plugin)?;
-    let _never_closed = Arc::into_raw(file);
+    let library = open_library(&directory.join(copy.file.as_raw_fd().to_string()), plugin)?;
+    let _never_closed = Arc::into_raw(copy);
     Ok(library)
 }
 

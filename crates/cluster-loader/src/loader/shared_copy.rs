@@ -1,5 +1,5 @@
 //! Keeps one [sealed copy](crate#terms) of each plugin, because copies take memory and hashing them slows
-//! down a start.
+//! down a start. Where the system allows it, the machine's daemons all use the same one.
 
 use std::{
     collections::HashMap,
@@ -9,24 +9,56 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::inspect::ContentHash;
+use crate::{
+    error::LoadError,
+    inspect::{self, ContentHash, InspectedPlugin},
+    platform::{self, Offer},
+};
 
-/// Returns the sealed copy with this content if one is still open, and otherwise calls `create`.
-///
-/// A sealed copy never changes, so it doesn't have to be checked again.
-pub(super) fn shared_copy<E>(
-    hash: ContentHash,
-    create: impl FnOnce() -> Result<File, E>,
-) -> Result<Arc<File>, E> {
-    static COPIES: LazyLock<Mutex<HashMap<ContentHash, Weak<File>>>> = LazyLock::new(Mutex::default);
+/// A sealed copy that has been checked.
+#[derive(Debug)]
+pub(crate) struct SharedCopy {
+    pub(crate) file: File,
+    _offer: Option<Offer>,
+}
 
+impl From<File> for SharedCopy {
+    fn from(file: File) -> Self {
+        Self { file, _offer: None }
+    }
+}
+
+/// Returns a sealed copy of a plugin that was checked earlier, after which that plugin has its hash.
+pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<SharedCopy>, LoadError> {
+    static COPIES: LazyLock<Mutex<HashMap<ContentHash, Weak<SharedCopy>>>> = LazyLock::new(Mutex::default);
+
+    // A sealed copy never changes, so it doesn't have to be checked again.
     let mut copies = COPIES.lock();
+    if let Some(copy) = checked.known_hash().and_then(|hash| copies.get(&hash)?.upgrade()) {
+        return Ok(copy);
+    }
+
+    // Copying comes before hashing, so that the content is hashed only once.
+    let mut file = open(checked)?;
+    let hash = checked.content_hash()?;
     if let Some(copy) = copies.get(&hash).and_then(Weak::upgrade) {
         return Ok(copy);
     }
 
-    let copy = Arc::new(create()?);
+    // Sharing only saves memory, so we can do without it.
+    let offer = platform::share(&mut file, &hash.to_string()).unwrap_or_else(|error| {
+        tracing::debug!(path = %checked.path.display(), %error, "plugin's copy is not shared");
+        None
+    });
+    let copy = Arc::new(SharedCopy { file, _offer: offer });
     copies.retain(|_, copy| copy.strong_count() > 0);
     copies.insert(hash, Arc::downgrade(&copy));
     Ok(copy)
+}
+
+/// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
+pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
+    let path = &checked.path;
+    let (copy, plugin) = inspect::open_sealed_copy(path).map_err(|reason| reason.at(path))?;
+    if checked.accept_copy(&copy, &plugin) { Ok(copy) } else { Err(LoadError::Changed(path.clone())) }
 }

@@ -4,6 +4,7 @@ use cluster_sdk::ExportKind;
 
 use super::*;
 use crate::{
+    inspect,
     registry::PluginRegistry,
     test_plugin::{self as test, plugin, scratch_directory, with_exports, with_handshake, write},
 };

@@ -1,36 +1,28 @@
 //! Linux-specific code.
 
+mod copy_exchange;
 mod sealed_copy;
 
-use std::{
-    fs::File,
-    io,
-    os::{fd::AsRawFd as _, unix::net::UnixStream},
-    time::Duration,
-};
+use std::{io, os::unix::net::UnixStream, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use socket2::Socket;
 
-pub(crate) use self::sealed_copy::sealed_copy;
+pub(crate) use self::{
+    copy_exchange::{Offer, share},
+    sealed_copy::{DESCRIPTORS, reopen, sealed_copy},
+};
 
 /// Whether a plugin process's memory can be limited.
 pub(crate) const CAN_LIMIT_MEMORY: bool = true;
 /// Whether the dynamic loader can open a file by its name in [`DESCRIPTORS`].
 pub(crate) const LOADS_DESCRIPTORS: bool = true;
-/// The directory that has an entry for each of this process's open files.
-pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
 /// A flag that `libloading` lacks: not even `dlclose` unloads the library.
 pub(crate) const RTLD_NODELETE: i32 = 0x1000;
 /// Where a [`sealed_copy()`] is kept, for error messages.
 pub(crate) const SEALED_COPY_PLACE: &str = "protected memory, or to a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str =
     "allow the system call memfd_create, or set TMPDIR to a writable directory with free space";
-
-/// Opens the same content again, with an independent file position.
-pub(crate) fn reopen(file: &File) -> io::Result<File> {
-    File::open(format!("{DESCRIPTORS}/{}", file.as_raw_fd()))
-}
 
 /// Gives this process the name that `top` shows, which would otherwise be `exe`.
 pub(crate) fn name_plugin_process() -> io::Result<()> {

@@ -1,7 +1,6 @@
 //! Starts the processes for one plugin.
 
 use std::{
-    fs::File,
     io::{self, IoSlice},
     mem::MaybeUninit,
     os::{
@@ -37,7 +36,13 @@ use super::{
     session::{Dispatcher, RunningProcess},
     user::User,
 };
-use crate::{InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, source::Source};
+use crate::{
+    InstanceHandle, Plugin,
+    error::LoadError,
+    isolation::ProcessConfig,
+    loader::shared_copy::{SharedCopy, open_shared},
+    source::Source,
+};
 
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
@@ -50,7 +55,7 @@ pub(crate) struct Launcher {
     program: PathBuf,
     plugin: PluginId,
     /// A sealed copy of the checked file, so that every process loads the same code.
-    file: Option<Arc<File>>,
+    copy: Option<Arc<SharedCopy>>,
     user: Option<User>,
     process: ProcessConfig,
     questions: Arc<Questions>,
@@ -68,16 +73,16 @@ impl Launcher {
             User::find(name)
                 .map_err(|message| LoadError::Isolation(format!("{source}: user {name:?}: {message}")))
         });
-        let (plugin, file) = match source {
+        let (plugin, copy) = match source {
             Source::Builtin(builtin) => (PluginId::Builtin(builtin.manifest.name.clone()), None),
             // The path is only for display, and messages can't carry paths that aren't UTF-8.
             Source::File(plugin) => (
                 PluginId::File(plugin.path.to_string_lossy().into_owned().into()),
-                Some(loader::open_shared(plugin)?),
+                Some(open_shared(plugin)?),
             ),
         };
 
-        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process, questions })
+        Ok(Self { program: program.to_owned(), plugin, copy, user: user.transpose()?, process, questions })
     }
 
     /// Prepares a process. Returns its command and its socket, which already holds the first message.
@@ -108,7 +113,7 @@ impl Launcher {
 
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
-        let file = self.file.as_ref().map(|file| [file.as_fd()]);
+        let file = self.copy.as_ref().map(|copy| [copy.file.as_fd()]);
         if let Some(file) = &file {
             ancillary.push(SendAncillaryMessage::ScmRights(file));
         }

@@ -22,9 +22,9 @@ fn opens_only_the_pinned_content() {
     let (registry, one) = pinned_registry(&fixture);
     let plugin_file = registry.files()[0].result.as_ref().unwrap();
     fixture.install("two");
-    assert!(matches!(loader::open(plugin_file), Err(LoadError::Changed(_))));
+    assert!(matches!(loader::shared_copy::open(plugin_file), Err(LoadError::Changed(_))));
     fixture.install("one");
-    let opened = loader::open(plugin_file).unwrap();
+    let opened = loader::shared_copy::open(plugin_file).unwrap();
     fs::write(fixture.file(), plugin("two")).unwrap();
     assert_eq!(plugin_file.content_hash().unwrap(), one);
     assert!(content(&opened) == plugin("one"));
@@ -40,7 +40,7 @@ fn soak_opens_only_the_pinned_content_while_the_file_changes() {
     thread::scope(|scope| {
         let changing = scope.spawn(|| change_file(&fixture, 10_000));
         while !changing.is_finished() {
-            match loader::open(plugin_file) {
+            match loader::shared_copy::open(plugin_file) {
                 Ok(file) => assert!(content(&file) == expected),
                 Err(LoadError::Changed(_) | LoadError::Rejected(_)) => {}
                 Err(error) => panic!("{error}"),

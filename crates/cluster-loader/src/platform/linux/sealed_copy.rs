@@ -6,19 +6,24 @@
 use std::{
     fs::File,
     io::{self, Read as _, Seek as _},
+    os::fd::AsRawFd as _,
 };
 
 use rustix::{
     fd::OwnedFd,
-    fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create},
+    fs::{MemfdFlags, SealFlags, fcntl_add_seals, fcntl_get_seals, memfd_create},
     io::Errno,
 };
 
 use crate::private_copy::PrivateCopy;
 
+/// The directory that has an entry for each of this process's open files.
+pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
 /// How many times to try sealing a copy. While one of its pages is in use, the kernel waits 150 ms per
 /// attempt.
 const SEAL_ATTEMPTS_MAX: u32 = 20;
+const SEALS: SealFlags =
+    SealFlags::WRITE.union(SealFlags::GROW).union(SealFlags::SHRINK).union(SealFlags::SEAL);
 
 /// Returns a copy of at most `bytes_max` bytes that no process can change.
 pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
@@ -33,15 +38,24 @@ pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
     Ok(copy)
 }
 
+/// Opens the same content again, with an independent file position.
+pub(crate) fn reopen(file: &File) -> io::Result<File> {
+    File::open(format!("{DESCRIPTORS}/{}", file.as_raw_fd()))
+}
+
+/// Whether no process can change a file.
+pub(super) fn is_sealed(file: &File) -> bool {
+    fcntl_get_seals(file).is_ok_and(|seals| seals.contains(SEALS))
+}
+
 fn seal(copy: &File) -> Result<(), Errno> {
-    let seals = SealFlags::WRITE | SealFlags::GROW | SealFlags::SHRINK | SealFlags::SEAL;
     for _attempt in 1..SEAL_ATTEMPTS_MAX {
-        match fcntl_add_seals(copy, seals) {
+        match fcntl_add_seals(copy, SEALS) {
             Err(Errno::BUSY) => {}
             sealed => return sealed,
         }
     }
-    fcntl_add_seals(copy, seals)
+    fcntl_add_seals(copy, SEALS)
 }
 
 /// Returns an empty, non-executable file in memory. That works even where `vm.memfd_noexec` is set, and the
@@ -58,12 +72,7 @@ fn memfd() -> Result<OwnedFd, Errno> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io::Write as _,
-        os::{fd::AsRawFd as _, unix::fs::FileExt as _},
-        thread,
-        time::Duration,
-    };
+    use std::{io::Write as _, os::unix::fs::FileExt as _, thread, time::Duration};
 
     use rustix::pipe::{SpliceFlags, pipe, splice};
 
