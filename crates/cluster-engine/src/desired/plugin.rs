@@ -29,7 +29,7 @@ pub struct ResolvedPlugin {
     /// Why it isn't expected to work. It still gets to start, in case the cause goes away, but as a connector it doesn't
     /// replace a usable one.
     pub problem: Option<PluginError>,
-    /// How the plugin describes it, unless that failed.
+    /// How the plugin describes it, unless that failed. Its schema is left out, because each copy would take 40 kB.
     pub offer: Option<Export>,
     /// What a strategy says about its source.
     pub properties: StrategyProperties,
@@ -72,9 +72,12 @@ impl ResolvedPlugin {
             version: None,
         };
 
-        let local = &surroundings.local;
-        plugin.problem = match plugin.ask_for_needs(surroundings) {
-            Ok(()) => plugin.validate(local, has_own_secret).err(),
+        let needs = plugin.ask_for_needs(surroundings);
+        if let Some(offer) = &mut plugin.offer {
+            offer.schema = Value::Null;
+        }
+        plugin.problem = match needs {
+            Ok(()) => plugin.validate(&surroundings.local, has_own_secret).err(),
             Err(error) => {
                 if let (ExportKind::Strategy, Some(secret)) = (kind, &surroundings.secret) {
                     plugin.handle = Arc::new(AskFirst::new(plugin.handle, secret.clone(), error.clone()));
