@@ -25,10 +25,11 @@ use crate::{
     queue::Queue,
 };
 
-/// Usual interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.
+/// Shortest interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How many scans a long time to live is divided into.
-const SEARCHES_PER_TTL: u32 = 30;
+/// How many scans a long time to live is divided into. A freeze between two of them goes unnoticed, so it has to be too
+/// short to silence a live node.
+const SEARCHES_PER_TTL: u32 = 10;
 /// How long a strategy without a time to live gets to report the nodes that it inherits when it starts. It can't report
 /// them as silent, because it has never heard of them.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(30);

@@ -78,6 +78,8 @@ impl LogQueue {
         }
         state.bytes += line.len();
         state.lines.push_back(line.to_vec());
+        // Otherwise, the thread would wake up only to wait for the lock.
+        drop(state);
         self.changed.notify_all();
     }
 

@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, fmt, fs, path::Path};
 use cluster_client::Topology;
 use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot, TopologyName};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::config::{Config, ReadyConfig, TopologyConfig};
@@ -20,7 +21,10 @@ const WAS_READY_FILE: &str = "was-ready";
 
 /// The conditions of `[ready]`, and whether they have ever been met.
 #[derive(Debug, Default)]
-pub(crate) struct ReadinessCheck(Mutex<ReadinessState>);
+pub(crate) struct ReadinessCheck {
+    state: Mutex<ReadinessState>,
+    conditions_changed: Notify,
+}
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -83,10 +87,11 @@ impl ReadinessCheck {
     /// Applies a configuration's conditions. If they haven't changed, a host that was ready stays ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
         let has_node = config.node.is_some() || expects_node;
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if state.config != config.ready {
             state.config = config.ready.clone();
             state.reached = false;
+            self.conditions_changed.notify_one();
         }
         state.has_node = has_node;
         state.expects_listing = has_node
@@ -94,19 +99,21 @@ impl ReadinessCheck {
             && config.topologies.values().all(TopologyConfig::missing_is_leaving);
     }
 
-    /// Whether the conditions have been met since they last changed.
-    pub(crate) fn is_reached(&self) -> bool {
-        self.0.lock().reached
+    /// Waits until there are conditions that haven't been met yet.
+    pub(crate) async fn wait_unreached(&self) {
+        while self.state.lock().reached {
+            self.conditions_changed.notified().await;
+        }
     }
 
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
         // The controller takes the lock too, so it is never held while we wait for the disk.
         let marker = inputs.state_directory.map(|directory| directory.join(WAS_READY_FILE));
-        let was_ready = self.0.lock().was_ready;
+        let was_ready = self.state.lock().was_ready;
         let was_ready = was_ready || marker.as_ref().is_some_and(|marker| marker.exists());
 
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.was_ready |= was_ready;
         // After the host or a connector restarts, a member's state can be unconfirmed. Such a member doesn't help the
         // host become ready, but a host that was already ready stays ready.

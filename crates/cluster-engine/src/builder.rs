@@ -14,6 +14,7 @@ use crate::{
     driver::{DetectorIo, Doorbell, Driver, Sockets},
     error::StartError,
     net::Interfaces,
+    platform::Alarm,
     runtime_thread::RuntimeThread,
     writer::{EventWriter, PeerStore},
 };
@@ -28,6 +29,7 @@ pub struct EngineBuilder {
     /// `None` without a failure detector.
     port: Option<(Sockets, OpenPort)>,
     thread: RuntimeThread,
+    alarm: Alarm,
     restored: Option<Restored>,
     node: NodeStart,
 }
@@ -79,7 +81,11 @@ impl EngineBuilder {
             info!(address = %sockets.address, "failure detector started");
             port = Some((sockets, open));
         }
-        Ok(Self { desired, port, thread, restored: None, node: NodeStart::default() })
+
+        let on_thread = thread.enter();
+        let alarm = Alarm::new().map_err(StartError::Thread)?;
+        drop(on_thread);
+        Ok(Self { desired, port, thread, alarm, restored: None, node: NodeStart::default() })
     }
 
     /// Takes over the members of an earlier engine, so that the restart causes no events.
@@ -133,7 +139,7 @@ impl EngineBuilder {
 
     /// Starts the engine on its own thread, with the members that are in the log of `events`.
     pub fn start(self, events: EventWriter) -> Engine {
-        let Self { desired, port, thread, mut restored, node } = self;
+        let Self { desired, port, thread, alarm, mut restored, node } = self;
         let (sockets, port) = port.unzip();
         let peer_store = restored.as_mut().and_then(|restored| restored.peers.take());
         let peers = peer_store.as_ref().map(|store| store.saved());
@@ -171,7 +177,7 @@ impl EngineBuilder {
             ready,
             change_turn: Arc::default(),
         };
-        let driver = Driver::new(controller, events, doorbell, handle.ready.subscribe(), detector);
+        let driver = Driver::new(controller, events, doorbell, alarm, handle.ready.subscribe(), detector);
         drop(on_thread);
 
         let (stop, stopping) = watch::channel(None);

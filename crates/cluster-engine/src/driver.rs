@@ -34,6 +34,7 @@ use crate::{
     clock,
     controller::{Command, Controller, DetectorInput, Input, Output, Stop},
     net::Interfaces,
+    platform::Alarm,
     writer::EventWriter,
 };
 
@@ -48,6 +49,7 @@ pub(crate) struct Driver {
     controller: Controller,
     events: EventWriter,
     doorbell: Arc<Doorbell>,
+    alarm: Alarm,
     /// Whether the application says that it's ready. Unlike a command, this can be set without waiting.
     ready: watch::Receiver<bool>,
     /// `None` without a failure detector, and once its port is closed.
@@ -84,6 +86,7 @@ impl Driver {
         controller: Controller,
         events: EventWriter,
         doorbell: Arc<Doorbell>,
+        alarm: Alarm,
         ready: watch::Receiver<bool>,
         detector: Option<DetectorIo>,
     ) -> Self {
@@ -91,6 +94,7 @@ impl Driver {
             controller,
             events,
             doorbell,
+            alarm,
             ready,
             detector,
             checker: None,
@@ -118,7 +122,7 @@ impl Driver {
         while !self.has_stopped {
             // A stopping controller answers no command, so those wait until the end.
             let is_running = !self.controller.is_stopping();
-            let due = self.controller.poll_timeout();
+            let deadline = self.alarm.sleep_until(self.controller.poll_timeout());
             let mut should_yield = false;
 
             tokio::select! {
@@ -132,7 +136,7 @@ impl Driver {
                 Ok(()) = self.ready.changed() => self.ready.mark_changed(),
                 Some(event) = async { self.checker.as_mut()?.next().await } => self.handle(Input::Check(event)),
                 Some(passed) = self.last_check.join_next() => self.handle(Input::LastCheck(passed.unwrap_or(false))),
-                turn = roles_or_network(&mut self.role_checker, &mut self.detector, due) => match turn {
+                turn = roles_or_network(&mut self.role_checker, &mut self.detector, deadline) => match turn {
                     Either::Left(input) => self.handle(input),
                     Either::Right(result) => should_yield = self.receive(result),
                 },
@@ -238,12 +242,12 @@ impl Driver {
 async fn roles_or_network(
     roles: &mut Option<RoleChecker>,
     detector: &mut Option<DetectorIo>,
-    due: Option<Instant>,
+    deadline: impl Future<Output = ()>,
 ) -> Either<Input<'static>, Option<DetectorInput<'static>>> {
     let network_or_deadline = async {
         tokio::select! {
             Some(result) = async { Some(detector.as_mut()?.next().await) } => result,
-            () = clock::sleep_until(due) => None,
+            () = deadline => None,
         }
     };
     tokio::select! {

@@ -7,6 +7,7 @@ mod socket;
 
 pub use cluster_core::{host_and_port, is_loopback_host};
 
+pub(crate) use self::neighbor_table::NeighborTable;
 pub use self::{
     interfaces::{ALL_INTERFACES, InterfaceAddress, Interfaces},
     neighbor_table::neighbor_table_warning,

@@ -1,9 +1,13 @@
 //! Differences between Linux, macOS and Windows.
 
+mod alarm;
+
 use std::{io, time::Duration};
 
 use ipnet::IpNet;
 use tokio::net::TcpSocket;
+
+pub(crate) use self::alarm::Alarm;
 
 /// Returns the addresses of the interfaces that are up, each with its interface's name.
 ///

@@ -1,4 +1,4 @@
-//! Everything that the controller has done for it.
+//! The work that the controller hands to its driver.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -20,7 +20,7 @@ use crate::{
     clock,
     controller::{Controller, DetectorInput, DetectorOutput, Input},
     desired::{DetectorOptions, ErlangNode},
-    net::neighbor_table_warning,
+    net::NeighborTable,
     writer::PeerStore,
 };
 
@@ -43,7 +43,7 @@ pub(crate) struct DetectorIo {
     erlang_node: Option<Arc<dyn ErlangNode>>,
     /// `None` if nothing is saved.
     pub(super) peer_store: Option<Box<dyn PeerStore>>,
-    is_neighbor_table_crowded: bool,
+    neighbor_table: NeighborTable,
 }
 
 impl DetectorIo {
@@ -61,7 +61,7 @@ impl DetectorIo {
             has_secret_error: false,
             erlang_node: options.disconnect_after.as_ref().map(|it| Arc::clone(&it.node)),
             peer_store,
-            is_neighbor_table_crowded: false,
+            neighbor_table: NeighborTable::default(),
         }
     }
 
@@ -152,14 +152,7 @@ impl DetectorIo {
             self.read_secrets();
         }
         self.network.resume_accepting();
-
-        let crowded = neighbor_table_warning(peers);
-        if let Some(reason) = &crowded
-            && !self.is_neighbor_table_crowded
-        {
-            warn!(err = reason.message(), help = reason.help(), "neighbor table may overflow");
-        }
-        self.is_neighbor_table_crowded = crowded.is_some();
+        self.neighbor_table.check(peers);
     }
 
     /// Starts reading the secrets, and discards the result of any earlier read.

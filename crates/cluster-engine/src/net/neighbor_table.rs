@@ -6,13 +6,40 @@
 use std::{collections::BTreeSet, fs, net::IpAddr};
 
 use cluster_core::Reason;
+use tracing::warn;
 
 use super::InterfaceAddress;
 
 /// Linux's default for `gc_thresh3`.
 const DEFAULT_LIMIT: usize = 1_024;
-/// Smaller clusters skip the check, so that their idle daemons make no system calls for it.
+/// Smaller clusters skip the check.
 const MEMBERS_MIN: usize = 64;
+
+/// Logs the warning when it begins to apply.
+#[derive(Debug, Default)]
+pub(crate) struct NeighborTable {
+    /// How many members there were at the last check, which takes a dozen system calls.
+    members: usize,
+    is_crowded: bool,
+}
+
+impl NeighborTable {
+    /// Checks the table again if the cluster's size has changed.
+    pub(crate) fn check(&mut self, members: &BTreeSet<IpAddr>) {
+        if members.len() == self.members {
+            return;
+        }
+        self.members = members.len();
+
+        let crowded = neighbor_table_warning(members);
+        if let Some(reason) = &crowded
+            && !self.is_crowded
+        {
+            warn!(err = reason.message(), help = reason.help(), "neighbor table may overflow");
+        }
+        self.is_crowded = crowded.is_some();
+    }
+}
 
 /// Returns a warning if the members on this machine's own subnets can fill half of the neighbor table.
 pub fn neighbor_table_warning(members: &BTreeSet<IpAddr>) -> Option<Reason> {

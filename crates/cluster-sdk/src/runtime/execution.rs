@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::{
     sync::mpsc,
     task::{LocalSet, spawn_local},
-    time::sleep,
+    time::{Instant, sleep, sleep_until},
 };
 
 use super::{clock::Clock, connector::ConnectorRequest, diagnosis, export::ExportDef, lifecycle::Ended, log};
@@ -110,9 +110,14 @@ async fn send_keep_alives(shared: Arc<SharedState>, interval: Duration) {
 }
 
 async fn send_counters(shared: Arc<SharedState>) {
+    let mut allowed_at = Instant::now();
     loop {
         shared.counted.notified().await;
+        // Waiting here rather than after sending means that a single count sets no timer.
+        if Instant::now() < allowed_at {
+            sleep_until(allowed_at).await;
+        }
         shared.send_counters();
-        sleep(COUNTERS_INTERVAL).await;
+        allowed_at = Instant::now() + COUNTERS_INTERVAL;
     }
 }
