@@ -18,9 +18,9 @@ use std::{
 };
 
 use cluster_client::Preview;
-use cluster_core::{NodeName, Reason, TopologyName};
+use cluster_core::{NodeName, TopologyName};
 use cluster_loader::{PluginFile, PluginRegistry};
-use cluster_sdk::{config::key_path, watch::FileWatcher};
+use cluster_sdk::{ExportKind, config::key_path, watch::FileWatcher};
 use libcluster_engine::EngineHandle;
 use tokio::{
     sync::{Mutex, Semaphore, oneshot, watch},
@@ -41,7 +41,7 @@ use crate::{
     hooks::HookRunner,
     net::FileId,
     platform,
-    resolved::{PluginError, ResolvedConfig},
+    resolved::{PluginError, ResolvedConfig, UnusablePlugin},
     status::{Counters, ReadinessCheck},
     text::{joined, prefixed},
 };
@@ -201,16 +201,17 @@ impl ConfigReloader {
         self.seen.lock().await.active.config.clone()
     }
 
-    /// Returns the topologies whose plugins were unusable at the last reload, or else at the start, and haven't recovered.
-    pub(crate) async fn unusable_plugins(&self) -> Vec<(TopologyName, Reason)> {
+    /// Returns the plugins that were unusable at the last reload, or else at the start, and haven't recovered.
+    pub(crate) async fn unusable_plugins(&self) -> Vec<UnusablePlugin> {
         let without_plugin = self.targets.engine.topologies_without_plugin();
         let active = &self.seen.lock().await.active;
-        let has_recovered = |name: &TopologyName| {
-            let strategy =
-                active.desired.topologies.get(name).and_then(|topology| topology.strategy.as_ref());
-            strategy.is_some_and(|strategy| !strategy.has_answered()) && !without_plugin.contains(name)
+        let has_recovered = |UnusablePlugin { topology, kind, .. }: &UnusablePlugin| {
+            let strategy = active.desired.topologies.get(topology).and_then(|it| it.strategy.as_ref());
+            *kind == ExportKind::Strategy
+                && strategy.is_some_and(|strategy| !strategy.has_answered())
+                && !without_plugin.contains(topology)
         };
-        active.unusable.iter().filter(|(name, _)| !has_recovered(name)).cloned().collect()
+        active.unusable.iter().filter(|plugin| !has_recovered(plugin)).cloned().collect()
     }
 
     /// Returns the daemon's `--instance`, if its table or its file reveals that.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
 use cluster_loader::{CONNECTOR_DEFAULT, PluginRegistry, connectors::stdio};
-use cluster_sdk::LocalNode;
+use cluster_sdk::{ExportKind, LocalNode};
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
@@ -35,15 +35,22 @@ pub(crate) struct ResolvedConfig {
     /// Includes what the strategies have said about themselves.
     pub(crate) config: Config,
     pub(crate) desired: DesiredState,
-    /// The topologies that a daemon would start without, each with the problem of its plugin.
-    pub(crate) unusable: Vec<(TopologyName, Reason)>,
+    pub(crate) unusable: Vec<UnusablePlugin>,
+}
+
+/// A strategy or connector that a daemon would start without.
+#[derive(Debug, Clone)]
+pub(crate) struct UnusablePlugin {
+    pub(crate) topology: TopologyName,
+    pub(crate) kind: ExportKind,
+    pub(crate) reason: Reason,
 }
 
 /// Finds the plugins that a configuration needs.
 struct Resolver<'a> {
     registry: &'a PluginRegistry,
     surroundings: Surroundings,
-    unusable: Vec<(TopologyName, Reason)>,
+    unusable: Vec<UnusablePlugin>,
 }
 
 /// The Erlang node that has started the daemon with `run --stdio`.
@@ -136,7 +143,8 @@ impl Resolver<'_> {
             if problem.severity == Severity::Error {
                 return Err(PluginError { topology: topology.clone(), reason: problem.reason() });
             }
-            self.unusable.push((topology.clone(), problem.reason()));
+            let reason = problem.reason();
+            self.unusable.push(UnusablePlugin { topology: topology.clone(), kind: plugin.kind, reason });
         }
         Ok(plugin)
     }

@@ -14,6 +14,7 @@ use crate::{
     config::{self, Config, ConfigErrors, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
+    resolved::UnusablePlugin,
     state::StateHealth,
 };
 
@@ -102,7 +103,7 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     let (config, mut findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
 
     // An earlier version of such a plugin may still be running, which hides the problem.
-    for (topology, reason) in reloader.unusable_plugins().await {
+    for UnusablePlugin { topology, reason, .. } in reloader.unusable_plugins().await {
         let message = format!("topology {topology} would start without its plugin: {reason}");
         findings.risks.push(risk(message, reason.help().unwrap_or(WARNING_HELP)));
     }
