@@ -16,6 +16,10 @@ pub struct SecretHolder {
     /// Its secrets, starting with the one that it sends with; empty if it didn't answer. A number is a position in the
     /// local daemon's `secret`, from 1. Higher numbers stand for secrets that the local daemon doesn't have.
     pub secrets: Vec<usize>,
+    /// Whether its config file has other secrets, or can't be used. Only the local daemon reports this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[builder(default)]
+    pub outdated: bool,
 }
 
 /// Process in which the code of a plugin runs.

@@ -15,7 +15,7 @@ use super::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Secrets are shown by their position in this daemon's `secret`. Higher numbers are secrets that it doesn't have.
-The exit code is 0 only if all daemons answer, and have the same secrets in the same order.
+The exit code is 0 only if all daemons answer, and have the secrets in this daemon's config file, in the same order.
 Run it after each step of a rotation.
 
 Examples:
@@ -48,5 +48,11 @@ pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, 
     }
 
     let agree = holders.iter().all(|holder| holder.secrets == local.secrets);
-    Ok(Exit::success_if(agree))
+    if local.outdated {
+        print_error(
+            &"this daemon doesn't use the secrets in its config file; run 'cluster-host reload', which either \
+              applies them or says why it can't",
+        );
+    }
+    Ok(Exit::success_if(agree && !local.outdated))
 }

@@ -11,7 +11,7 @@ use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
 use libcluster_engine::{EndpointUpdate, UpdateError};
 
-use super::{HostHandle, holds};
+use super::{HostHandle, holds, restart_risks};
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
     clock,
@@ -78,7 +78,13 @@ impl Backend for HostHandle {
     }
 
     fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
-        Box::pin(self.secrets(clock::now().instant))
+        Box::pin(async move {
+            let mut holders = self.secrets(clock::now().instant).await;
+            if let Some((local, reloader)) = holders.first_mut().zip(self.reloader.as_ref()) {
+                local.outdated = restart_risks::has_other_secrets(reloader).await;
+            }
+            holders
+        })
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {

@@ -162,6 +162,19 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
     Ok((config, Findings { risks: Vec::new(), is_rotating, warnings }))
 }
 
+/// Whether a restart would fail, or bring other secrets than the daemon runs with.
+pub(super) async fn has_other_secrets(reloader: &ConfigReloader) -> bool {
+    let file = reloader.config.clone();
+    let active = reloader.active().await;
+    let is_same = move || {
+        let secrets = |config: &Config| config.failure_detector.as_ref()?.secrets().ok();
+        let loaded = config::load_service(&file, active.service.as_deref(), &platform::variable, None);
+        let on_disk = loaded.ok().and_then(|loaded| secrets(&loaded.config));
+        on_disk.is_some() && on_disk == secrets(&active)
+    };
+    !spawn_blocking(is_same).await.unwrap_or(false)
+}
+
 /// Finds daemons that still talk to this one only because their session is older than its first secret.
 pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<Check> {
     // Secret number 1 is the one that this daemon sends with. An empty list means that there was no answer.

@@ -63,6 +63,25 @@ fn long_status_names_an_overwritten_secret_until_the_members_are_back() {
     assert!(!status(a).contains("secret changed"), "{}", status(a));
 }
 
+#[test]
+fn secrets_fails_until_the_daemon_has_applied_the_edit() {
+    let plugins = Plugins::with(&[]);
+    let [a, b, c] = &start(&plugins, OLD);
+    let config = fs::read_to_string(a.config_file()).unwrap();
+
+    for edit in [format!("[{OLD}, {{ file = 'missing' }}]"), format!("[{OLD}"), format!("[{OLD}, {NEW}]")] {
+        write_file(&a.config_file(), &config.replace(OLD, &edit));
+        let (code, _, errors) = outcome(&a.cli("secrets"));
+        assert_eq!(code, Some(1), "{edit}");
+        assert!(errors.contains("doesn't use the secrets in its config file"), "{errors}");
+    }
+
+    for host in [a, b, c] {
+        set_secret(host, &format!("[{OLD}, {NEW}]"));
+    }
+    a.wait_for("all daemons to agree", || a.cli("secrets").status.success().then_some(()));
+}
+
 /// A daemon that hangs looks just like one with another secret.
 #[test]
 #[ignore = "make test-long"]
