@@ -104,6 +104,10 @@ impl RunningTopology {
     /// Handles everything that is due. Returns when to call this method again.
     pub(super) fn handle_timeouts(&mut self, now: Now) -> Instant {
         let at = now.instant;
+        // If the daemon was frozen, it could neither send nor receive, so the silence says nothing about the network.
+        if at > self.protocol.poll_timeout() + self.protocol.interval() {
+            self.received_at = at;
+        }
         if at >= self.secret_due {
             self.read_secrets(at);
         }

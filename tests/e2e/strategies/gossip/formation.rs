@@ -1,7 +1,8 @@
 //! The strategy `gossip`: daemons on one machine find each other, and detect which nodes leave and return.
 
-use std::{collections::BTreeSet, net::TcpListener};
+use std::{collections::BTreeSet, net::TcpListener, thread, time::Duration};
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::{
@@ -53,6 +54,23 @@ fn finds_nodes_by_multicast() {
     assert_eq!(alice.members()["self"], ALICE);
     let topology = &view.members[BOB]["topologies"][0];
     assert_eq!((&topology["name"], &topology["connection"]), (&json!("lan"), &json!("none")));
+}
+
+#[test]
+fn a_daemon_that_was_frozen_does_not_blame_the_network() {
+    let lan = Lan::new();
+    let alice = lan.start(ALICE, SHORT_TIMEOUT);
+    alice.wait_up(&[ALICE]);
+    alice.wait_for("the first interval", || (alice.topology("lan")["health"] == "running").then_some(()));
+
+    // Three intervals without a heartbeat would count as blocked multicast.
+    alice.signal(Signal::STOP);
+    thread::park_timeout(Duration::from_secs(2));
+    alice.signal(Signal::CONT);
+
+    let _bob = lan.start(BOB, SHORT_TIMEOUT);
+    alice.wait_up(&[ALICE, BOB]);
+    assert_eq!(alice.topology("lan")["errors"]["degraded"], 0, "{}", alice.log());
 }
 
 /// Scripts rely on the keys in the JSON output of `members` and `events`.
