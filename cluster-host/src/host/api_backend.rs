@@ -81,7 +81,10 @@ impl Backend for HostHandle {
         Box::pin(async move {
             let mut holders = self.secrets(clock::now().instant).await;
             if let Some((local, reloader)) = holders.first_mut().zip(self.reloader.as_ref()) {
-                local.outdated = restart_risks::has_other_secrets(reloader).await;
+                local.outdated = match restart_risks::secrets_on_disk(reloader).await {
+                    Some(values) => !self.engine.uses_secrets(values).await,
+                    None => true,
+                };
             }
             holders
         })

@@ -162,17 +162,15 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
     Ok((config, Findings { risks: Vec::new(), is_rotating, warnings }))
 }
 
-/// Whether a restart would fail, or bring other secrets than the daemon runs with.
-pub(super) async fn has_other_secrets(reloader: &ConfigReloader) -> bool {
+/// Returns the secrets that a restart would bring, or `None` if they or the config file can't be read.
+pub(super) async fn secrets_on_disk(reloader: &ConfigReloader) -> Option<Vec<String>> {
     let file = reloader.config.clone();
-    let active = reloader.active().await;
-    let is_same = move || {
-        let secrets = |config: &Config| config.failure_detector.as_ref()?.secrets().ok();
-        let loaded = config::load_service(&file, active.service.as_deref(), &platform::variable, None);
-        let on_disk = loaded.ok().and_then(|loaded| secrets(&loaded.config));
-        on_disk.is_some() && on_disk == secrets(&active)
+    let service = reloader.active().await.service;
+    let read = move || {
+        let loaded = config::load_service(&file, service.as_deref(), &platform::variable, None).ok()?;
+        loaded.config.failure_detector?.secrets().ok()
     };
-    !spawn_blocking(is_same).await.unwrap_or(false)
+    spawn_blocking(read).await.ok()?
 }
 
 /// Finds daemons that still talk to this one only because their session is older than its first secret.

@@ -128,6 +128,11 @@ impl EngineHandle {
         }
     }
 
+    /// Whether the failure detector runs with exactly these secrets. It rereads their files only every few seconds.
+    pub async fn uses_secrets(&self, values: Vec<String>) -> bool {
+        self.request(|answer| Command::UsesSecrets(values, answer)).await.unwrap_or_default()
+    }
+
     /// Removes a node that no strategy reports any more. Returns `None` for an unknown node.
     pub async fn forget(&self, node: NodeName) -> Option<Forgotten> {
         let _turn = self.change_turn.lock().await;

@@ -73,13 +73,29 @@ fn secrets_fails_until_the_daemon_has_applied_the_edit() {
         write_file(&a.config_file(), &config.replace(OLD, &edit));
         let (code, _, errors) = outcome(&a.cli("secrets"));
         assert_eq!(code, Some(1), "{edit}");
-        assert!(errors.contains("doesn't use the secrets in its config file"), "{errors}");
+        assert!(errors.contains("config file has other secrets than it runs with"), "{errors}");
     }
 
     for host in [a, b, c] {
         set_secret(host, &format!("[{OLD}, {NEW}]"));
     }
     a.wait_for("all daemons to agree", || a.cli("secrets").status.success().then_some(()));
+}
+
+#[test]
+fn secrets_fails_as_soon_as_a_secrets_file_is_overwritten() {
+    let plugins = Plugins::with(&[]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    write_file(file.path(), "the secret of next year");
+    let [a, _b, _c] = &start(&plugins, &format!("[{OLD}, 'the secret of next year']"));
+    let config = fs::read_to_string(a.config_file()).unwrap();
+    let from_file = format!("{{ file = {:?} }}", file.path());
+    write_file(&a.config_file(), &config.replace("'the secret of next year'", &from_file));
+    assert!(a.cli("reload").status.success());
+    a.wait_for("all daemons to agree", || a.cli("secrets").status.success().then_some(()));
+
+    write_file(file.path(), "a secret of another cluster");
+    assert_eq!(a.cli("secrets").status.code(), Some(1));
 }
 
 /// A daemon that hangs looks just like one with another secret.

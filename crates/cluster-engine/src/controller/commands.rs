@@ -30,6 +30,9 @@ impl Controller {
                 let survey = self.detector.as_mut().and_then(|detector| detector.survey_secrets(is_new));
                 let _gone = answer.send(survey.unwrap_or_default());
             }
+            Command::UsesSecrets(values, answer) => {
+                let _gone = answer.send(self.detector.as_ref().is_some_and(|it| it.uses_secrets(&values)));
+            }
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name, now));
             }

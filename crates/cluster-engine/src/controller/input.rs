@@ -102,6 +102,8 @@ pub enum Command {
         /// Where the answer goes.
         answer: oneshot::Sender<(Vec<SecretHolder>, bool)>,
     },
+    /// Returns whether the failure detector runs with exactly these secrets.
+    UsesSecrets(Vec<String>, oneshot::Sender<bool>),
     /// Removes a member that is gone.
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
     /// Drains or holds the local node, or changes its attributes.

@@ -46,6 +46,10 @@ impl FailureDetector {
         alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
     }
 
+    pub(crate) fn uses_secrets(&self, values: &[String]) -> bool {
+        self.secrets.are(values)
+    }
+
     /// Carries out [`Command::Secrets`](crate::controller::Command::Secrets). Returns which secrets each
     /// daemon has and whether answers are still missing, or `None` if the detector hasn't started.
     pub(crate) fn survey_secrets(&mut self, is_new: bool) -> Option<(Vec<SecretHolder>, bool)> {

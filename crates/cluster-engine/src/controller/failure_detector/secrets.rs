@@ -38,6 +38,10 @@ impl Secrets {
         Self { values, last_change: None, lost: BTreeSet::new() }
     }
 
+    pub(super) fn are(&self, values: &[String]) -> bool {
+        self.values == values
+    }
+
     /// Switches the protocol to these secrets, if they are new. `timeout` is the detector's.
     pub(super) fn apply(
         &mut self,
