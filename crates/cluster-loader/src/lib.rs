@@ -34,7 +34,7 @@
 #![cfg_attr(
     not(feature = "loader"),
     forbid(unsafe_code),
-    allow(dead_code, unused_variables, reason = "only the loader uses some parts")
+    allow(dead_code, unused_imports, unused_variables, reason = "only the loader uses some parts")
 )]
 
 mod comparison;
