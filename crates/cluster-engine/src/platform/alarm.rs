@@ -89,6 +89,7 @@ mod portable {
             Ok(Self)
         }
 
+        #[expect(clippy::needless_pass_by_ref_mut, reason = "it has state on Linux")]
         pub(crate) async fn sleep_until(&mut self, deadline: Option<Instant>) {
             clock::sleep_until(deadline).await;
         }
