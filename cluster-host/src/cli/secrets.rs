@@ -50,8 +50,8 @@ pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, 
     let agree = holders.iter().all(|holder| holder.secrets == local.secrets);
     if local.outdated {
         print_error(
-            &"this daemon's config file has other secrets than it runs with, or can't be used; run \
-              'cluster-host reload', which either applies the file or says why it can't",
+            &"the secrets in this daemon's config file aren't the ones in use, or the file is invalid; run \
+              'cluster-host reload', which either applies it or says why it can't",
         );
     }
     Ok(Exit::success_if(agree && !local.outdated))

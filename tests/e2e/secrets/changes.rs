@@ -73,7 +73,7 @@ fn secrets_fails_until_the_daemon_has_applied_the_edit() {
         write_file(&a.config_file(), &config.replace(OLD, &edit));
         let (code, _, errors) = outcome(&a.cli("secrets"));
         assert_eq!(code, Some(1), "{edit}");
-        assert!(errors.contains("config file has other secrets than it runs with"), "{errors}");
+        assert!(errors.contains("aren't the ones in use"), "{errors}");
     }
 
     for host in [a, b, c] {

@@ -54,7 +54,7 @@ mod linux {
                 if self.set_for != Some(deadline) {
                     // Zero would stop the timer.
                     let left = deadline.saturating_duration_since(clock::now().instant);
-                    let left = left.clamp(Duration::from_nanos(1), Duration::from_hours(24));
+                    let left = left.max(Duration::from_nanos(1));
                     let it_value = Timespec::try_from(left).map_err(io::Error::other)?;
                     let once = Itimerspec { it_interval: Timespec::default(), it_value };
                     timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;

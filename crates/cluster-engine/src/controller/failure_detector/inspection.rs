@@ -47,7 +47,7 @@ impl FailureDetector {
     }
 
     pub(crate) fn uses_secrets(&self, values: &[String]) -> bool {
-        self.secrets.are(values)
+        self.secrets.matches(values)
     }
 
     /// Carries out [`Command::Secrets`](crate::controller::Command::Secrets). Returns which secrets each

@@ -38,7 +38,7 @@ impl Secrets {
         Self { values, last_change: None, lost: BTreeSet::new() }
     }
 
-    pub(super) fn are(&self, values: &[String]) -> bool {
+    pub(super) fn matches(&self, values: &[String]) -> bool {
         self.values == values
     }
 
