@@ -36,22 +36,30 @@ def main():
         build(Path(directory), options.program)
         jobs = [(name, Path(directory), options.logs) for name in COLUMNS]
         with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
-            counts = pool.starmap(deploy, jobs, chunksize=1)
+            cells = pool.starmap(deploy, jobs, chunksize=1)
 
     header = [f"{REPLACEMENTS} replacements among {SETUPS['dns'].size} nodes", *COLUMNS.values(), "Goal"]
-    print(table(header, [["Connections broken between healthy nodes", *map(str, counts), marked("0", counts[0] == 0)]]))
+    print(table(header, [["Connections broken between healthy nodes", *cells, marked("0", cells[0] == "0")]]))
 
 
-def deploy(name, directory, logs):
+def deploy(name: str, directory: Path, logs: Path) -> str:
+    """Returns the setup's cell in the table. A cluster that doesn't heal is a result too."""
     end_with_parent()
     with (logs / f"{name}.log").open("w", buffering=1) as log:
         mesh = FailoverMesh(SETUPS[name], directory, log)
         form(mesh)
-        return sum(replace(mesh, turn % len(mesh.nodes)) for turn in range(REPLACEMENTS))
+        broken = 0
+        for turn in range(REPLACEMENTS):
+            node = turn % len(mesh.nodes)
+            has_healed = replace(mesh, node)
+            broken += count_broken_pairs(mesh, node)
+            if not has_healed:
+                return f"{broken}, and stuck at replacement {turn + 1}"
+        return str(broken)
 
 
-def replace(mesh, node):
-    """Returns how many pairs of the other nodes lost their connection. A pair counts once, however often that happened."""
+def replace(mesh: FailoverMesh, node: int) -> bool:
+    """Returns whether the cluster has healed."""
     # Every node has to look up the complete list first.
     sleep(1.5, 2.5)
     mesh.losses.clear()
@@ -63,9 +71,13 @@ def replace(mesh, node):
     mesh.start(node)
     mesh.dns.omit()
     if not mesh.wait_until_complete(HEALING_SECONDS_MAX):
-        raise RuntimeError(f"the cluster does not heal; see {mesh.log.name}")
+        return False
     mesh.send_traffic([node])
+    return True
 
+
+def count_broken_pairs(mesh: FailoverMesh, node: int) -> int:
+    """Counts the pairs of other nodes that lost their connection, each once."""
     pairs = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
     return sum(node not in pair for pair in pairs)
 
