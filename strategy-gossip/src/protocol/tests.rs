@@ -338,3 +338,34 @@ fn few_daemons_answer_a_new_node() {
     let answers = answers.count();
     assert!((1..=10).contains(&answers), "{answers}");
 }
+
+/// Counts how many of 100 daemons answer a monitored newcomer, once their own monitoring has had a gap for `gap`.
+fn answers_during_a_gap(gap: Duration) -> usize {
+    let heartbeat = |name: &str| {
+        let sender = Sender { interval_ms: 60_000, is_monitored: true, ..Sender::default() };
+        let content = Content::Heartbeat(Node::try_new(name).unwrap(), Some(sender));
+        protection("plain").seal(&message(name, "blue", 1, content), 0)
+    };
+    let members: Vec<_> = (0..100_u32).map(|number| (number, heartbeat(&format!("n{number}@h")))).collect();
+    let answers = (0..100).filter(|seed| {
+        let (mut protocol, now) = (named("me@h", *seed, "plain"), now());
+        protocol.set_local(protocol.local.clone().with_monitored(true), now.instant);
+        for (number, heartbeat) in &members {
+            protocol.handle_datagram(now, (*number).into(), heartbeat);
+        }
+        protocol.set_local(protocol.local.clone().with_monitored(false), now.instant);
+
+        let later = after(now, gap);
+        protocol.poll_transmit(later);
+        protocol.handle_datagram(later, HOST, &heartbeat("new@h"));
+        protocol.schedule.is_requested()
+    });
+    answers.count()
+}
+
+/// Each newcomer causes a short gap, so otherwise a forming cluster would send an answer for every pair of nodes.
+#[test]
+fn only_a_lasting_gap_in_monitoring_makes_everybody_answer() {
+    assert_eq!(answers_during_a_gap(SECOND), 0);
+    assert_eq!(answers_during_a_gap(TIMEOUT / 2), 100);
+}
