@@ -339,14 +339,20 @@ fn few_daemons_answer_a_new_node() {
     assert!((1..=10).contains(&answers), "{answers}");
 }
 
-/// Counts how many of 100 daemons answer a monitored newcomer, once their own monitoring has had a gap for `gap`.
-fn answers_during_a_gap(gap: Duration) -> usize {
-    let heartbeat = |name: &str| {
-        let sender = Sender { interval_ms: 60_000, is_monitored: true, ..Sender::default() };
+/// Returns the sender of a heartbeat whose failure detector watches all members.
+fn monitored_sender() -> Sender<'static> {
+    Sender { interval_ms: 60_000, is_monitored: true, ..Sender::default() }
+}
+
+/// Counts how many of 100 daemons answer a new node, when the gap in their monitoring has lasted for `gap`.
+fn answers_during_a_gap(gap: Duration, newcomer: Sender<'static>) -> usize {
+    let heartbeat = |name: &str, sender| {
         let content = Content::Heartbeat(Node::try_new(name).unwrap(), Some(sender));
         protection("plain").seal(&message(name, "blue", 1, content), 0)
     };
-    let members: Vec<_> = (0..100_u32).map(|number| (number, heartbeat(&format!("n{number}@h")))).collect();
+    let members: Vec<_> =
+        (0..100_u32).map(|number| (number, heartbeat(&format!("n{number}@h"), monitored_sender()))).collect();
+
     let answers = (0..100).filter(|seed| {
         let (mut protocol, now) = (named("me@h", *seed, "plain"), now());
         protocol.set_local(protocol.local.clone().with_monitored(true), now.instant);
@@ -355,17 +361,37 @@ fn answers_during_a_gap(gap: Duration) -> usize {
         }
         protocol.set_local(protocol.local.clone().with_monitored(false), now.instant);
 
+        // Send what is already due, so that it isn't counted as an answer.
         let later = after(now, gap);
         protocol.poll_transmit(later);
-        protocol.handle_datagram(later, HOST, &heartbeat("new@h"));
+        assert!(!protocol.schedule.is_requested());
+
+        let received = protocol.handle_datagram(later, HOST, &heartbeat("new@h", newcomer));
+        assert_eq!(received, Received::Accepted);
         protocol.schedule.is_requested()
     });
     answers.count()
 }
 
-/// Each newcomer causes a short gap, so otherwise a forming cluster would send an answer for every pair of nodes.
+/// Each new node causes a short gap. If everybody answered then, a cold start would cost an answer per pair of nodes.
 #[test]
-fn only_a_lasting_gap_in_monitoring_makes_everybody_answer() {
-    assert_eq!(answers_during_a_gap(SECOND), 0);
-    assert_eq!(answers_during_a_gap(TIMEOUT / 2), 100);
+fn a_short_gap_in_monitoring_causes_no_extra_answers() {
+    assert_eq!(answers_during_a_gap(SECOND, monitored_sender()), 0);
+}
+
+#[test]
+fn everybody_answers_a_new_node_during_a_long_gap_in_monitoring() {
+    assert_eq!(answers_during_a_gap(TIMEOUT / 2, monitored_sender()), 100);
+}
+
+#[test]
+fn a_node_that_needs_answers_gets_them_during_a_short_gap_in_monitoring() {
+    // Its failure detector fetches the member list from any daemon, so a few answers are enough.
+    let alone = Sender { is_alone: true, ..monitored_sender() };
+    let answers = answers_during_a_gap(SECOND, alone);
+    assert!((1..=10).contains(&answers), "{answers}");
+
+    // Without a failure detector, it only learns of the daemons that it hears.
+    let without_detector = Sender { is_monitored: false, ..monitored_sender() };
+    assert_eq!(answers_during_a_gap(SECOND, without_detector), 100);
 }
