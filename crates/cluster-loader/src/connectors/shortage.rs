@@ -11,6 +11,11 @@ pub const SHORTAGE_HELP: &str =
     "raise the daemon's limits on open files, tasks and memory, or find out what uses them up";
 /// How often a connector looks whether the shortage is over.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The errors that always mean a shortage.
+const SHORTAGES: [Errno; 5] = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::AGAIN];
+/// The errors that come from the network or its other end, and so count even during a shortage.
+const NETWORK_ERRORS: [Errno; 6] =
+    [Errno::CONNREFUSED, Errno::CONNRESET, Errno::PIPE, Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
 
 /// Makes a connector unavailable while the shortage lasts. That degrades its topologies, and changes no member.
 #[derive(Debug, Clone)]
@@ -48,12 +53,15 @@ impl Shortage {
 #[must_use]
 pub fn is_shortage(error: &io::Error) -> bool {
     match Errno::from_io_error(error) {
-        Some(code) => [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::AGAIN].contains(&code),
-        // A resolver that can't open its files just says that the name is unknown.
-        None => lacks_sockets(),
+        Some(code) if SHORTAGES.contains(&code) => true,
+        Some(code) if NETWORK_ERRORS.contains(&code) => false,
+        // A library that can't open its files may say anything. glibc's resolver says that the name is unknown, and
+        // with `libnss-mdns`, that a device is busy.
+        _ => lacks_sockets(),
     }
 }
 
 fn lacks_sockets() -> bool {
-    UnixDatagram::unbound().is_err_and(|error| error.raw_os_error().is_some() && is_shortage(&error))
+    let code = UnixDatagram::unbound().err().and_then(|error| Errno::from_io_error(&error));
+    code.is_some_and(|code| SHORTAGES.contains(&code))
 }
