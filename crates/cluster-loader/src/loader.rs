@@ -35,7 +35,7 @@ use cluster_sdk::{
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::shared_copy::{SharedCopy, open_shared};
+use self::shared_copy::open_shared;
 use crate::{
     error::LoadError,
     inspect::{ContentHash, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
@@ -98,12 +98,8 @@ pub(crate) fn is_static_program() -> bool {
 }
 
 /// Loads an open file that has passed the checks.
-pub(crate) fn load_open_file(
-    copy: Arc<SharedCopy>,
-    plugin: &InspectedPlugin,
-) -> Result<LoadedPlugin, LoadError> {
-    let library =
-        if LOADS_DESCRIPTORS { open_descriptor(copy, plugin) } else { open_copy(&copy.file, plugin) };
+pub(crate) fn load_open_file(copy: Arc<File>, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
+    let library = if LOADS_DESCRIPTORS { open_descriptor(copy, plugin) } else { open_copy(&copy, plugin) };
     let entry = find_entry(library?, plugin)?;
     let tables = Source::File(plugin).check_tables(entry)?;
     tracing::debug!(path = %plugin.path.display(), version = plugin.manifest.version, "plugin loaded");
@@ -117,10 +113,10 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<ContentHash, LoadedPlugin>> {
 }
 
 /// Loads a library through its file descriptor, as Linux allows.
-fn open_descriptor(copy: Arc<SharedCopy>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
+fn open_descriptor(copy: Arc<File>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     // A debugger opens the library by this name too, so the name must not contain `self`.
     let directory = Path::new(DESCRIPTORS).canonicalize().unwrap_or_else(|_| DESCRIPTORS.into());
-    let library = open_library(&directory.join(copy.file.as_raw_fd().to_string()), plugin)?;
+    let library = open_library(&directory.join(copy.as_raw_fd().to_string()), plugin)?;
     let _never_closed = Arc::into_raw(copy);
     Ok(library)
 }

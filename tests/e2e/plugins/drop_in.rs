@@ -6,7 +6,10 @@ use tempfile::TempDir;
 use test_support::{Process, free_port, tied};
 
 use crate::harness::{
-    host::{BASIC, DNS, EPMD, FAULTY, GOSSIP, built, outcome, private_directory, with_version},
+    host::{
+        BASIC, DNS, EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, built, outcome, private_directory,
+        with_version,
+    },
     recipe,
 };
 
@@ -210,4 +213,31 @@ fn an_error_says_where_the_plugin_is_and_where_it_belongs() {
     for path in [root.join("installed"), root.join("plugins").join(DNS)] {
         assert!(error.contains(path.to_str().unwrap()), "{error}");
     }
+}
+
+#[test]
+fn a_replaced_in_process_version_keeps_no_thread_and_only_the_documented_descriptors() {
+    const UPGRADES: u64 = 3;
+    let plugins = Plugins::with(&[FAULTY]);
+    let config = "reload.watch = false\n[topologies.t]\nstrategy = 'fixed'\nconnect = 'none'\n\
+                  config.nodes = ['a@h']\nopts.isolation = 'in-process'";
+    let host = Host::start(Launch {
+        config: config.to_owned(),
+        plugins: plugins.path().into(),
+        ..Launch::default()
+    });
+    host.wait_up(&["a@h"]);
+    let (threads, descriptors) = (host.threads(), host.descriptors());
+
+    for upgrade in 1..=UPGRADES {
+        let version = format!("9.0.{upgrade}");
+        fs::write(plugins.path().join(FAULTY), with_version(FAULTY, &version)).unwrap();
+        assert!(host.cli("reload").status.success());
+        host.wait_topology("t", "the new version", |it| {
+            it["plugin_version"] == *version && it["health"] == "running"
+        });
+    }
+    host.wait_for("the old versions to let go", || {
+        (host.threads() <= threads && host.descriptors() <= descriptors + 3 * UPGRADES).then_some(())
+    });
 }

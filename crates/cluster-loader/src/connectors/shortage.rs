@@ -14,8 +14,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The errors that always mean a shortage.
 const SHORTAGES: [Errno; 5] = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::AGAIN];
 /// The errors that come from the network or its other end, and so count even during a shortage.
-const NETWORK_ERRORS: [Errno; 6] =
-    [Errno::CONNREFUSED, Errno::CONNRESET, Errno::PIPE, Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
+const NETWORK_ERRORS: [Errno; 6] = [
+    Errno::CONNREFUSED,
+    Errno::CONNRESET,
+    Errno::PIPE,
+    Errno::TIMEDOUT,
+    Errno::HOSTUNREACH,
+    Errno::NETUNREACH,
+];
 
 /// Makes a connector unavailable while the shortage lasts. That degrades its topologies, and changes no member.
 #[derive(Debug, Clone)]

@@ -1,5 +1,5 @@
 //! Keeps one [sealed copy](crate#terms) of each plugin, because copies take memory and hashing them slows
-//! down a start. Where the system allows it, the machine's daemons all use the same one.
+//! down a start.
 
 use std::{
     collections::HashMap,
@@ -12,25 +12,11 @@ use parking_lot::Mutex;
 use crate::{
     error::LoadError,
     inspect::{self, ContentHash, InspectedPlugin},
-    platform::{self, Offer},
 };
 
-/// A sealed copy that has been checked.
-#[derive(Debug)]
-pub(crate) struct SharedCopy {
-    pub(crate) file: File,
-    _offer: Option<Offer>,
-}
-
-impl From<File> for SharedCopy {
-    fn from(file: File) -> Self {
-        Self { file, _offer: None }
-    }
-}
-
 /// Returns a sealed copy of a plugin that was checked earlier, after which that plugin has its hash.
-pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<SharedCopy>, LoadError> {
-    static COPIES: LazyLock<Mutex<HashMap<ContentHash, Weak<SharedCopy>>>> = LazyLock::new(Mutex::default);
+pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
+    static COPIES: LazyLock<Mutex<HashMap<ContentHash, Weak<File>>>> = LazyLock::new(Mutex::default);
 
     // A sealed copy never changes, so it doesn't have to be checked again.
     let mut copies = COPIES.lock();
@@ -39,18 +25,12 @@ pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<SharedCopy>, 
     }
 
     // Copying comes before hashing, so that the content is hashed only once.
-    let mut file = open(checked)?;
+    let copy = Arc::new(open(checked)?);
     let hash = checked.content_hash()?;
     if let Some(copy) = copies.get(&hash).and_then(Weak::upgrade) {
         return Ok(copy);
     }
 
-    // Sharing only saves memory, so we can do without it.
-    let offer = platform::share(&mut file, &hash.to_string()).unwrap_or_else(|error| {
-        tracing::debug!(path = %checked.path.display(), %error, "plugin's copy is not shared");
-        None
-    });
-    let copy = Arc::new(SharedCopy { file, _offer: offer });
     copies.retain(|_, copy| copy.strong_count() > 0);
     copies.insert(hash, Arc::downgrade(&copy));
     Ok(copy)

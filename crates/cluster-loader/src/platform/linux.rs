@@ -1,6 +1,5 @@
 //! Linux-specific code.
 
-mod copy_exchange;
 mod sealed_copy;
 
 use std::{io, os::unix::net::UnixStream, time::Duration};
@@ -8,10 +7,7 @@ use std::{io, os::unix::net::UnixStream, time::Duration};
 use rustix::event::{PollFd, PollFlags, poll};
 use socket2::Socket;
 
-pub(crate) use self::{
-    copy_exchange::{Offer, share},
-    sealed_copy::{DESCRIPTORS, reopen, sealed_copy},
-};
+pub(crate) use self::sealed_copy::{DESCRIPTORS, reopen, sealed_copy};
 
 /// Whether a plugin process's memory can be limited.
 pub(crate) const CAN_LIMIT_MEMORY: bool = true;

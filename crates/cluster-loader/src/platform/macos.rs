@@ -17,15 +17,6 @@ pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory wi
 /// How long a plugin process can outlive a killed daemon.
 const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-#[derive(Debug)]
-pub(crate) enum Offer {}
-
-/// A copy is a file on disk here, which the kernel can page out, so each daemon keeps its own.
-#[expect(clippy::unnecessary_wraps, reason = "it can fail on Linux")]
-pub(crate) fn share(_copy: &mut File, _name: &str) -> io::Result<Option<Offer>> {
-    Ok(None)
-}
-
 /// The copy is open for reading only and has no name, so no process can open it for writing.
 pub(crate) fn sealed_copy(file: &File, bytes_max: u64) -> io::Result<File> {
     File::open(PrivateCopy::new(file, bytes_max)?.path())

@@ -111,7 +111,7 @@ fn load(
     match (plugin, file) {
         (PluginId::File(path), Some(file)) => {
             let plugin = inspect_open_file(&file, path).map_err(|reason| failed(&reason.at(path)))?;
-            load_open_file(Arc::new(file.into()), &plugin).map_err(|error| failed(&error))
+            load_open_file(Arc::new(file), &plugin).map_err(|error| failed(&error))
         }
         (PluginId::File(_), None) => Err(failed(&"bug: no plugin file was attached to the first message")),
         (PluginId::Builtin(name), _) => {

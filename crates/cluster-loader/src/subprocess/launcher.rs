@@ -1,6 +1,7 @@
 //! Starts the processes for one plugin.
 
 use std::{
+    fs::File,
     io::{self, IoSlice},
     mem::MaybeUninit,
     os::{
@@ -37,10 +38,7 @@ use super::{
     user::User,
 };
 use crate::{
-    InstanceHandle, Plugin,
-    error::LoadError,
-    isolation::ProcessConfig,
-    loader::shared_copy::{SharedCopy, open_shared},
+    InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader::shared_copy::open_shared,
     source::Source,
 };
 
@@ -55,7 +53,7 @@ pub(crate) struct Launcher {
     program: PathBuf,
     plugin: PluginId,
     /// A sealed copy of the checked file, so that every process loads the same code.
-    copy: Option<Arc<SharedCopy>>,
+    copy: Option<Arc<File>>,
     user: Option<User>,
     process: ProcessConfig,
     questions: Arc<Questions>,
@@ -113,7 +111,7 @@ impl Launcher {
 
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
-        let file = self.copy.as_ref().map(|copy| [copy.file.as_fd()]);
+        let file = self.copy.as_ref().map(|copy| [copy.as_fd()]);
         if let Some(file) = &file {
             ancillary.push(SendAncillaryMessage::ScmRights(file));
         }

@@ -11,7 +11,7 @@ use std::{
 
 use rustix::{
     fd::OwnedFd,
-    fs::{MemfdFlags, SealFlags, fcntl_add_seals, fcntl_get_seals, memfd_create},
+    fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create},
     io::Errno,
 };
 
@@ -41,11 +41,6 @@ pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
 /// Opens the same content again, with an independent file position.
 pub(crate) fn reopen(file: &File) -> io::Result<File> {
     File::open(format!("{DESCRIPTORS}/{}", file.as_raw_fd()))
-}
-
-/// Whether no process can change a file.
-pub(super) fn is_sealed(file: &File) -> bool {
-    fcntl_get_seals(file).is_ok_and(|seals| seals.contains(SEALS))
 }
 
 fn seal(copy: &File) -> Result<(), Errno> {
