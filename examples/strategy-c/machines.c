@@ -26,9 +26,9 @@ static int parse(libcluster_bytes config, char path[4096]) {
 
 static void report(instance *self) {
     FILE *file = fopen(self->path, "r");
-    if (file == NULL) { // the reported nodes stay members
+    if (file == NULL) { // the reported nodes stay members, and a denial also keeps a new node unready
         libcluster_reason reason = libcluster_reason_of(strerror(errno), "set file to the path of a readable file");
-        return self->host->status(self->ctx, LIBCLUSTER_DEGRADED, reason, libcluster_text(""));
+        return self->host->status(self->ctx, errno == EACCES ? LIBCLUSTER_DENIED : LIBCLUSTER_DEGRADED, reason, libcluster_text(""));
     }
     uint8_t records[LIBCLUSTER_CHUNK_BYTES_MAX];
     char name[512];

@@ -249,9 +249,11 @@ impl ReadinessState {
             Some(named) => named.contains(&topology.name) && (is_starting || topology.last_success.is_none()),
             None if is_starting => true,
             None if self.was_ready => false,
-            // An outage passes, so it needn't hold up the start for long. A missing permission won't fix itself.
+            // An outage passes, so it needn't hold up the start for long. A missing permission won't fix itself, and is
+            // still missing while the strategy restarts, or when its next attempt times out.
             None => {
                 topology.status.health == Health::Denied
+                    || topology.errors.denied > 0
                     || (self.config.require_peer && topology.last_success.is_none())
             }
         };

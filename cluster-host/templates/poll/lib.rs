@@ -44,6 +44,8 @@ impl Discover for NewcomerStrategy {
     }
 
     /// Looks up the nodes once. Return an error if this fails, never an empty view.
+    ///
+    /// For a wrong password, return `Reason::new(…).with_denied(true)`. That keeps a new node unready.
     async fn discover(&mut self, config: &Config, ctx: &Context) -> Result<View> {
         let host = config.host.as_str();
         let found = lookup_host((host, 0))

@@ -5,7 +5,7 @@
 
 use std::{fs, io::ErrorKind, path::Path, path::PathBuf, time::Duration};
 
-use cluster_sdk::{Node, Registry, Result, anyhow::Context as _, serde_json};
+use cluster_sdk::{Node, Reason, Registry, Result, anyhow::Context as _, serde_json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,12 @@ impl Registry for NewcomerStrategy {
     /// Connects to the store, and writes nothing. Each cluster must have its own entries.
     async fn connect(config: &Config, cluster: &str) -> Result<Self> {
         let store = &config.directory;
-        fs::read_dir(store).with_context(|| format!("opening {}", store.display()))?;
+        if let Err(error) = fs::read_dir(store) {
+            // Mark a wrong password the same way. Unlike an outage, it keeps a new node unready.
+            let is_denied = error.kind() == ErrorKind::PermissionDenied;
+            let reason = Reason::new(format!("opening {}: {error}", store.display()));
+            return Err(reason.with_denied(is_denied).into());
+        }
         let directory = store.join(format!("cluster-{}", escape(cluster)));
         Ok(Self { directory })
     }

@@ -30,6 +30,8 @@ impl Strategy for NewcomerStrategy {
     type Config = Config;
 
     /// After an error, the nodes stay members, and the strategy is restarted with growing delays.
+    ///
+    /// For a wrong password, return `Reason::new(…).with_denied(true)`. That keeps a new node unready.
     async fn run(config: Config, ctx: Context) -> Result<()> {
         let registry = config.registry.as_str();
         let stream = TcpStream::connect(registry).await;

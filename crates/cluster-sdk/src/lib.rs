@@ -139,7 +139,7 @@ pub mod abi;
 
 pub use anyhow::{self, Error, Result};
 pub use cluster_types::{
-    Address, Allow, Backoff, Changes, Completeness, ConfigError, DiagnosisContext, ExportKind, Host,
+    Address, Allow, Backoff, Changes, Completeness, ConfigError, DiagnosisContext, ExportKind, Health, Host,
     HostError, LocalIdentity, LocalNode, LocalReport, NODE_ENTRIES_MAX, NameError, NetworkError, Node,
     NodeError, NodeList, NodeName, NotTextError, Now, Operation, Reason, Report, ReportError,
     SECRET_BYTES_MAX, Secret, SecretError, StopReason, StrategyProperties, View, decode_text,

@@ -69,6 +69,7 @@ struct Content {
     code: Option<ReasonCode>,
     message: Box<str>,
     help: Option<Box<str>>,
+    is_denied: bool,
 }
 
 impl ReasonCode {
@@ -91,7 +92,7 @@ impl Reason {
     /// Creates a reason with no code and no suggested fix.
     #[must_use]
     pub fn new(message: impl Into<Box<str>>) -> Self {
-        Self(Arc::new(Content { code: None, message: message.into(), help: None }))
+        Self(Arc::new(Content { code: None, message: message.into(), help: None, is_denied: false }))
     }
 
     /// Sets the code.
@@ -105,6 +106,25 @@ impl Reason {
     #[must_use]
     pub fn with_help(mut self, help: impl Into<Box<str>>) -> Self {
         Arc::make_mut(&mut self.0).help = Some(help.into());
+        self
+    }
+
+    /// Says whether the source has denied access, as it does for a wrong password or a missing permission.
+    ///
+    /// If a strategy returns such an error, its topology is `denied` instead of `degraded`. A node that has never been
+    /// ready then waits until the source answers, which stops a rollout. So don't mark an outage, which passes by itself.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use cluster_types::Reason;
+    ///
+    /// let error: Box<dyn std::error::Error> = Reason::new("wrong password").with_denied(true).into();
+    /// assert!(Reason::from_error(&*error).context("connecting").is_denied());
+    /// ```
+    #[must_use]
+    pub fn with_denied(mut self, is_denied: bool) -> Self {
+        Arc::make_mut(&mut self.0).is_denied = is_denied;
         self
     }
 
@@ -144,7 +164,9 @@ impl Reason {
     pub fn join(reasons: impl IntoIterator<Item = Self>) -> Option<Self> {
         let mut messages = Vec::new();
         let mut helps = Vec::new();
+        let mut is_denied = false;
         for Self(content) in reasons {
+            is_denied |= content.is_denied;
             if !messages.contains(&content.message) {
                 messages.push(content.message.clone());
             }
@@ -153,7 +175,7 @@ impl Reason {
             }
         }
 
-        let reason = (!messages.is_empty()).then(|| Self::new(messages.join("; ")))?;
+        let reason = (!messages.is_empty()).then(|| Self::new(messages.join("; ")).with_denied(is_denied))?;
         Some(if helps.is_empty() { reason } else { reason.with_help(helps.join("\n")) })
     }
 
@@ -181,7 +203,8 @@ impl Reason {
     pub fn from_error(error: &(dyn Error + 'static)) -> Self {
         let causes: Vec<_> = iter::successors(Some(error), |&cause| cause.source()).collect();
         let messages: Vec<String> = causes.iter().map(ToString::to_string).collect();
-        let reason = Self::new(messages.join(": "));
+        let is_denied = causes.iter().any(|cause| cause.downcast_ref().is_some_and(Self::is_denied));
+        let reason = Self::new(messages.join(": ")).with_denied(is_denied);
         match causes.iter().find_map(|cause| cause.downcast_ref::<Self>()?.help()) {
             Some(help) => reason.with_help(help),
             None => reason,
@@ -204,6 +227,12 @@ impl Reason {
     #[must_use]
     pub fn help(&self) -> Option<&str> {
         self.0.help.as_deref()
+    }
+
+    /// Whether this reason, or one that it was made from, is [marked](Self::with_denied) as a denial.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        self.0.is_denied
     }
 }
 

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, time::Duration};
 
 use cluster_sdk::anyhow::Context as _;
 use cluster_sdk::tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use cluster_sdk::{Node, Registry, Result, serde_json, tokio::net::TcpStream};
+use cluster_sdk::{Node, Reason, Registry, Result, serde_json, tokio::net::TcpStream};
 
 #[cfg(test)]
 mod tests;
@@ -103,7 +103,9 @@ impl Redis {
         self.stream.read_line(&mut line).await?;
         let line = line.trim_end();
         let length = line.strip_prefix(kind).and_then(|text| text.parse().ok());
-        length.with_context(|| format!("Redis replied {line:?}"))
+        // A denial keeps a new node unready, which stops its rollout.
+        let is_denied = ["-NOAUTH", "-NOPERM", "-DENIED"].iter().any(|code| line.starts_with(code));
+        length.ok_or_else(|| Reason::new(format!("Redis replied {line:?}")).with_denied(is_denied).into())
     }
 }
 

@@ -42,3 +42,15 @@ fn reports_a_server_that_cannot_be_reached() {
     let reason = status.reason.unwrap();
     assert!(reason.message().starts_with("connecting to Redis at 127.0.0.1:1"), "{reason}");
 }
+
+#[test]
+fn a_server_that_wants_a_password_denies_access() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+    let host = TestHost::registry::<Redis>(json!({ "server": server })).unwrap();
+    let mut stream = listener.accept().unwrap().0;
+    stream.write_all(b"-NOAUTH Authentication required.\r\n").unwrap();
+
+    let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
+    assert_eq!(status.health, cluster_sdk::Health::Denied);
+}

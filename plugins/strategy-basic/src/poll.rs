@@ -14,22 +14,20 @@ pub(crate) struct KnownNodes(ParsedNodes);
 #[derive(Debug)]
 pub(crate) struct FetchError {
     pub(crate) reason: Reason,
-    /// Whether the source denied access.
-    pub(crate) is_denied: bool,
     /// The minimum delay before the next fetch, if the source has throttled us or asked for one.
     pub(crate) retry_after: Option<Duration>,
 }
 
 impl From<Reason> for FetchError {
     fn from(reason: Reason) -> Self {
-        Self { reason, is_denied: false, retry_after: None }
+        Self { reason, retry_after: None }
     }
 }
 
 impl From<HttpError> for FetchError {
     fn from(error: HttpError) -> Self {
         let retry_after = error.retry_after().or_else(|| error.is_throttled().then_some(Duration::ZERO));
-        Self { reason: error.reason(), is_denied: error.is_denied(), retry_after }
+        Self { reason: error.reason(), retry_after }
     }
 }
 
@@ -54,7 +52,7 @@ impl KnownNodes {
         }
         match nodes {
             Some(nodes) if error.is_none() && !nodes.is_unknown() => {
-                report_health(ctx, nodes.item_errors(), nodes.note(), false);
+                report_health(ctx, nodes.item_errors(), nodes.note());
                 Ok(nodes.into_view())
             }
             nodes => {
@@ -72,16 +70,14 @@ pub(crate) fn report(ctx: &Context, nodes: Option<ParsedNodes>, error: Option<Fe
     let nodes = nodes.filter(|nodes| !nodes.is_unknown());
     let refused =
         nodes.and_then(|nodes| ctx.report(nodes.into_view()).err()).map(|refused| refused.to_string().into());
-    let is_denied = error.as_ref().is_some_and(|error| error.is_denied);
     let reasons = [refused, error.map(|error| error.reason), item_errors];
-    report_health(ctx, Reason::join(reasons.into_iter().flatten()), note, is_denied);
+    report_health(ctx, Reason::join(reasons.into_iter().flatten()), note);
 }
 
-fn report_health(ctx: &Context, problem: Option<Reason>, note: Option<Reason>, is_denied: bool) {
+fn report_health(ctx: &Context, problem: Option<Reason>, note: Option<Reason>) {
     match (problem, note) {
         (None, Some(note)) => ctx.healthy_with_note(note),
         (None, None) => ctx.healthy(),
-        (Some(reason), _) if is_denied => ctx.denied(reason),
         (Some(reason), _) => ctx.degraded(reason),
     }
 }

@@ -27,10 +27,26 @@ pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
         Some(err) => Reason::new(err.message()),
         None => Reason::from_error(err),
     };
-    let reason = reason.context(doing);
+    let reason = reason.context(doing).with_denied(is_denied(err));
     match help(err) {
         Some(help) => reason.with_help(help),
         None => reason,
+    }
+}
+
+/// Whether the server has refused the login or a statement, as opposed to being unavailable for now.
+fn is_denied(err: &Error) -> bool {
+    let Some(refusal) = err.as_db_error() else {
+        // The server wants a password, and we have none. The client library only says that in words.
+        return err.source().is_some_and(|cause| cause.to_string() == "password missing");
+    };
+    match *refusal.code() {
+        SqlState::INVALID_PASSWORD
+        | SqlState::INVALID_AUTHORIZATION_SPECIFICATION
+        | SqlState::INSUFFICIENT_PRIVILEGE => true,
+        // PgBouncer has this one code for all its errors, including a full pool.
+        SqlState::PROTOCOL_VIOLATION => refusal.message().ends_with("authentication failed"),
+        _ => false,
     }
 }
 

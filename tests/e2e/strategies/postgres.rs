@@ -149,7 +149,7 @@ fn long_a_node_that_loses_only_the_database_returns_with_it() {
     for host in &cluster.hosts {
         host.wait("it to be down", |view| view.state(all[2]) == Some("down"));
     }
-    lone.wait_health("t", "degraded", &["role \"lone\" is not permitted to log in"]);
+    lone.wait_health("t", "denied", &["role \"lone\" is not permitted to log in"]);
     server.run("ALTER ROLE lone LOGIN");
     let begin = now();
     for host in &cluster.hosts {

@@ -78,11 +78,15 @@ fn a_denied_source_holds_up_the_start_for_good_but_an_outage_does_not() {
 
     let mut failing = [unreported("office")];
     failing[0].status.health = Health::Degraded;
+    failing[0].errors.denied = 1;
+    let waits = refused("topology office has not answered yet (degraded)");
+    assert_eq!(check_at(&ReadinessCheck::default(), "a", &failing, false), waits, "an outage after a denial");
+
+    failing[0].errors.denied = 0;
     assert!(check_at(&ReadinessCheck::default(), "a", &failing, false).is_ok());
 
     let strict = ReadinessCheck::default();
     strict.configure(&config(ReadyConfig { require_peer: true, ..ReadyConfig::default() }), false);
-    let waits = refused("topology office has not answered yet (degraded)");
     assert_eq!(check_at(&strict, "a", &failing, false), waits);
 }
 

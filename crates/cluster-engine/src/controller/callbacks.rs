@@ -2,11 +2,11 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use cluster_core::{
-    NodeName, Reason, Report, TopologyName,
+    Health, NodeName, Reason, Report, TopologyName,
     membership::{ConnectorInput, OperationId, Outcome},
 };
 use cluster_types::{
@@ -35,6 +35,8 @@ pub(crate) struct InstanceCallbacks {
     status: Arc<SharedStatus>,
     /// The `List` operation that the next list of connections answers, or 0 if there is none.
     list_operation: AtomicU64,
+    /// Whether the last status was `denied`. An instance that then fails has failed for that reason.
+    is_denied: AtomicBool,
 }
 
 impl InstanceCallbacks {
@@ -47,6 +49,7 @@ impl InstanceCallbacks {
             mailbox: Arc::clone(&ctx.mailbox),
             status: Arc::clone(&ctx.status),
             list_operation: AtomicU64::new(0),
+            is_denied: AtomicBool::new(false),
         }
     }
 
@@ -82,6 +85,7 @@ impl HostCallbacks for InstanceCallbacks {
         for topology in self.topologies.lock().iter() {
             self.status.record_counters(topology, &status.counters);
         }
+        self.is_denied.store(status.health == Health::Denied, Ordering::SeqCst);
         self.push(InstanceEvent::Status(status));
     }
 
@@ -140,7 +144,9 @@ impl HostCallbacks for InstanceCallbacks {
     fn exited(&self, exit: Exit) {
         self.push(InstanceEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
-            ExitKind::Failed => ExitReason::Failed(exit.into()),
+            ExitKind::Failed => {
+                ExitReason::Failed(Reason::from(exit).with_denied(self.is_denied.load(Ordering::SeqCst)))
+            }
             ExitKind::Panicked => ExitReason::BrokeDown(exit.into()),
         }));
     }
@@ -152,10 +158,8 @@ mod tests {
 
     use super::*;
 
-    /// The membership discards the answer to a request that has ended.
-    #[test]
-    fn a_list_that_follows_a_failed_request_is_not_its_answer() {
-        let callbacks = InstanceCallbacks {
+    fn callbacks() -> InstanceCallbacks {
+        InstanceCallbacks {
             id: InstanceId::Connector(ConnectorId(1)),
             start: 1,
             label: String::new(),
@@ -163,7 +167,27 @@ mod tests {
             mailbox: Arc::new(Mailbox::new(std::task::Waker::noop().clone())),
             status: Arc::default(),
             list_operation: AtomicU64::new(0),
-        };
+            is_denied: AtomicBool::new(false),
+        }
+    }
+
+    #[test]
+    fn an_instance_that_fails_while_it_is_denied_has_failed_for_that_reason() {
+        for (last, is_denied) in [(Health::Denied, true), (Health::Running, false)] {
+            let callbacks = callbacks();
+            callbacks.status(InstanceStatus::new(Health::Denied, None));
+            callbacks.status(InstanceStatus::new(last, None));
+            callbacks.exited(Exit { kind: ExitKind::Failed, reason: None });
+
+            let (_, event) = callbacks.mailbox.drain().events.pop().unwrap();
+            assert!(matches!(event, InstanceEvent::Exited(exit) if exit.reason().is_denied() == is_denied));
+        }
+    }
+
+    /// The membership discards the answer to a request that has ended.
+    #[test]
+    fn a_list_that_follows_a_failed_request_is_not_its_answer() {
+        let callbacks = callbacks();
         callbacks.expect_list(OperationId(7));
         callbacks.completed(7, OperationOutcome::Unsupported);
         callbacks.connections(1, Vec::new());

@@ -203,7 +203,8 @@ pub(crate) fn health_for_exit(
         (RestartDecision::RestartAt(due), exit) => {
             let seconds = due.saturating_duration_since(now).as_secs_f64();
             let restart = |message: &str| format!("{message}; restart in {seconds:.1} s");
-            (Health::Degraded, exit.reason().map_message(restart))
+            let reason = exit.reason().map_message(restart);
+            (if reason.is_denied() { Health::Denied } else { Health::Degraded }, reason)
         }
         (RestartDecision::Done, _) => (Health::Stopped, "the strategy has finished".into()),
         (RestartDecision::GiveUp(reason), _) => (Health::Stopped, reason.clone()),

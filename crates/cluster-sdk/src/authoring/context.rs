@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    error_reason::{error_reason, throttling},
+    error_reason::{error_reason, problem_health, throttling},
     host_client::HostClient,
 };
 use crate::{
@@ -263,12 +263,17 @@ impl Context {
 
     /// Reports a problem. Nodes that were already reported remain members, although their TTLs keep running. Those that
     /// the last list lacked stay too, until your next report. Repeating the same reason has no effect.
+    ///
+    /// If the reason is [marked as denied](Reason::with_denied), this is the same as [`Context::denied`].
     pub fn degraded(&self, reason: impl Into<Reason>) {
-        self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
+        let reason = reason.into();
+        self.shared.set_health(problem_health(&reason), Some(reason));
     }
 
     /// Reports that the source denied access, for example with HTTP status 401 or 403. Nodes that were
-    /// already reported remain members.
+    /// already reported remain members, and a node that has never been ready waits until the source answers.
+    ///
+    /// Returning an error that is [marked as denied](Reason::with_denied) has the same effect.
     pub fn denied(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
     }

@@ -90,7 +90,8 @@ pub trait Discover: Sized + 'static {
     /// Returning an error ends this instance, and by default the daemon restarts it with exponential backoff.
     fn new(config: &Self::Config) -> Result<Self>;
 
-    /// Looks up the nodes once. Returning a view marks the strategy as healthy, and an error marks it as degraded.
+    /// Looks up the nodes once. Returning a view marks the strategy as healthy, and an error marks it as degraded, or
+    /// as denied if it's [marked so](crate::Reason::with_denied).
     ///
     /// To override that, call [`Context::degraded`], [`Context::denied`] or [`Context::healthy_with_note`]. The last
     /// such call takes effect when the lookup returns, after its view has been reported. If the source has several

@@ -6,7 +6,10 @@ use anyhow::{Result, bail};
 use cluster_types::{PARTS_MAX, Reason, View};
 use futures_util::{StreamExt as _, stream};
 
-use super::{context::Context, error_reason::error_reason};
+use super::{
+    context::Context,
+    error_reason::{error_reason, problem_health},
+};
 use crate::interface::table::HealthCode;
 
 /// How many parts are looked up at once. Each needs a socket or two.
@@ -116,7 +119,7 @@ fn announce<P>(ctx: &Context, parts: &BTreeMap<Arc<str>, P>) -> Result<()> {
 /// health wins, and notes only show while there is no problem.
 fn merge_health(ctx: &Context, errors: Vec<Reason>) -> Option<Reason> {
     let mut said = ctx.shared().drain_deferred_health();
-    said.extend(errors.into_iter().map(|error| (HealthCode::DEGRADED, Some(error))));
+    said.extend(errors.into_iter().map(|error| (problem_health(&error), Some(error))));
     let worst = [HealthCode::DENIED, HealthCode::DEGRADED, HealthCode::RUNNING]
         .into_iter()
         .find(|worst| said.iter().any(|(health, _)| health == worst))?;

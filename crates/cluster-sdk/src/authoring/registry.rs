@@ -121,7 +121,8 @@ pub trait Registry: Sized + 'static {
     /// Connects to the store, without writing anything. The connection must only see the entries of `cluster`.
     ///
     /// # Errors
-    /// Return an error if you can't connect.
+    /// Return an error if you can't connect. If the store has refused your credentials, here or in any other method,
+    /// [mark the error as denied](crate::Reason::with_denied).
     fn connect(config: &Self::Config, cluster: &str) -> impl Future<Output = Result<Self>>;
 
     /// Writes or renews a node's entry, which must expire after `ttl` by the store's clock, or once this connection

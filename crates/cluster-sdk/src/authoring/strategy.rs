@@ -72,7 +72,8 @@ pub trait Strategy: Sized + 'static {
     ///
     /// # Errors
     /// Returning an error ends this instance, and by default the daemon restarts it with exponential backoff. Nodes
-    /// that were already reported remain members.
+    /// that were already reported remain members. If the source has refused your credentials,
+    /// [mark the error as denied](crate::Reason::with_denied).
     fn run(config: Self::Config, ctx: Context) -> impl Future<Output = Result<()>>;
 
     /// Returns checks that help `cluster-host doctor` explain why no nodes are found.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Error;
-use cluster_types::DiagnosisContext;
+use cluster_types::{DiagnosisContext, Reason};
 use serde_json::Value;
 use tokio::{
     sync::mpsc,
@@ -19,7 +19,7 @@ use crate::{
     },
     interface::{
         guard::{Panicked, guarded},
-        table::ExitCode,
+        table::{ExitCode, HealthCode},
     },
 };
 
@@ -53,6 +53,10 @@ pub(crate) fn run(
         Ok(Ended::Stopped(reason)) => (ExitCode::STOPPED, reason),
         Err(Panicked(message)) => (ExitCode::PANICKED, Some(message.into())),
     };
+    // An exit can't say that the source has denied access.
+    if reason.as_ref().is_some_and(Reason::is_denied) {
+        shared.set_health(HealthCode::DENIED, reason.clone());
+    }
     shared.send_counters();
     shared.host.exited(kind, reason.as_ref());
     drop(forwarding);

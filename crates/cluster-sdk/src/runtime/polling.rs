@@ -6,7 +6,11 @@ use cluster_types::{Backoff, NodeName, Reason, View};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    authoring::{context::Context, discover::Discover, error_reason::error_reason},
+    authoring::{
+        context::Context,
+        discover::Discover,
+        error_reason::{error_reason, problem_health},
+    },
     interface::table::HealthCode,
 };
 
@@ -69,8 +73,10 @@ fn report(ctx: &Context, found: Result<View>) {
         }
         Err(err) => {
             ctx.shared().notice_throttling(&err);
-            let (health, reason) =
-                deferred.unwrap_or_else(|| (HealthCode::DEGRADED, Some(error_reason(&err))));
+            let error = error_reason(&err);
+            // What the lookup has said about its health comes first, unless that would hide a denial.
+            let said = deferred.filter(|(health, _)| *health == HealthCode::DENIED || !error.is_denied());
+            let (health, reason) = said.unwrap_or_else(|| (problem_health(&error), Some(error)));
             report_failure(ctx, health);
             (health, reason)
         }

@@ -154,3 +154,20 @@ async fn unchanged_response_is_taken_from_the_cache() {
     http.get(server.url("/")).send().await.unwrap();
     assert!(!server.requests().last().unwrap().headers.contains_key("if-none-match"));
 }
+
+/// The codes are those in AWS's lists of common errors.
+#[tokio::test]
+async fn only_a_refusal_that_is_not_throttling_is_a_denial() {
+    for (status, body, is_denied) in [
+        (401, "", true),
+        (403, "", true),
+        (403, "<Code>RequestThrottled</Code>", false),
+        (400, r#"{"__type":"AccessDeniedException"}"#, true),
+        (400, r#"{"__type":"ClusterNotFoundException"}"#, false),
+        (404, "", false),
+    ] {
+        let server = Server::http(move |_| Reply::new(status, body));
+        let err = client(json!({})).get(server.url("/")).send().await.unwrap_err();
+        assert_eq!((err.is_denied(), err.reason().is_denied()), (is_denied, is_denied), "{status} {body}");
+    }
+}

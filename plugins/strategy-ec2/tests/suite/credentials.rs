@@ -253,7 +253,7 @@ fn a_refusal_rereads_the_credentials_file() {
     });
     let environment = [("AWS_REGION", "eu-west-1"), ("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap())];
     let strategy = StrategyProcess::with_home(home, &config(&ec2.url()), &environment);
-    assert!(strategy.wait_for_health("degraded").contains("AuthFailure"));
+    assert!(strategy.wait_for_health("denied").contains("AuthFailure"));
     fs::write(&file, keys("AKIANEW")).unwrap();
     assert!(strategy.view().is_complete);
 }
@@ -386,9 +386,9 @@ fn the_policy_of_the_guide_is_sufficient() {
     };
     let view = strategy(&shop[0], &shop[1]).view();
     assert_eq!((view.is_complete, view.nodes.len()), (true, 3));
-    let reason = strategy(&shop[0], "wrong").wait_for_health("degraded");
+    let reason = strategy(&shop[0], "wrong").wait_for_health("denied");
     assert!(reason.contains("401 Unauthorized: AuthFailure"), "{reason}");
-    let reason = strategy(&guest[0], &guest[1]).wait_for_health("degraded");
+    let reason = strategy(&guest[0], &guest[1]).wait_for_health("denied");
     assert!(reason.contains("ec2:DescribeInstances"), "{reason}");
 
     let ecs = |[key, secret]: &[String; 2]| {
@@ -398,6 +398,6 @@ fn the_policy_of_the_guide_is_sufficient() {
         StrategyProcess::start_ecs(&config, &environment)
     };
     assert_eq!(ecs(&shop).view().nodes.len(), 2);
-    let reason = ecs(&guest).wait_for_health("degraded");
+    let reason = ecs(&guest).wait_for_health("denied");
     assert!(reason.contains("ecs:ListTasks"), "{reason}");
 }

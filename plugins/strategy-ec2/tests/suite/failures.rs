@@ -105,7 +105,7 @@ fn a_failed_region_spoils_only_its_own_list() {
     let strategy = StrategyProcess::start(&config, &KEYS);
     let view = strategy.wait_for_view(|view| !view.nodes.is_empty());
     assert_eq!((view.is_complete, view.nodes.len()), (true, 3));
-    assert!(strategy.wait_for_health("degraded").starts_with("region sa-east-1: "));
+    assert!(strategy.wait_for_health("denied").starts_with("region sa-east-1: "));
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod server;
 use std::{path::Path, time::Duration};
 
 use cluster_sdk::{
-    Node, Registry as _, Report,
+    Health, Node, Registry as _, Report,
     serde_json::{self, Value, json},
     testing::{TestHost, TestOptions},
 };
@@ -459,4 +459,29 @@ fn soak_load_grows_with_the_number_of_clients() {
     for (few, many) in load[0].iter().zip(load[1]) {
         assert!(many < few * 6.0, "{load:?}");
     }
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_a_refused_login_is_a_denial_but_an_outage_is_not() {
+    let health = |url: String| {
+        let host = start("a@h", json!({ "url": url }));
+        host.wait_for_status(|status| status.reason.is_some()).unwrap().health
+    };
+    let mut server = Postgres::start();
+    for auth_type in ["md5", "scram-sha-256"] {
+        let pooler = PgBouncer::with_login(&server, auth_type, "right");
+        assert_eq!(
+            health(pooler.url().replace("postgres@", "postgres:wrong@")),
+            Health::Denied,
+            "{auth_type}"
+        );
+        assert_eq!(health(pooler.url()), Health::Denied, "{auth_type}, without a password");
+    }
+    assert_eq!(health(server.url().replace("postgres@", "stranger@")), Health::Denied);
+
+    server.run("CREATE ROLE crowded LOGIN CONNECTION LIMIT 0");
+    assert_eq!(health(server.url().replace("postgres@", "crowded@")), Health::Degraded);
+    server.stop();
+    assert_eq!(health(server.url()), Health::Degraded);
 }

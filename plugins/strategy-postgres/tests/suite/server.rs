@@ -158,12 +158,17 @@ impl Drop for Postgres {
 
 impl PgBouncer {
     pub(crate) fn start(server: &Postgres) -> Self {
+        Self::with_login(server, "trust", "")
+    }
+
+    /// Starts a pooler that checks the password of `postgres` with this `auth_type`.
+    pub(crate) fn with_login(server: &Postgres, auth_type: &str, password: &str) -> Self {
         let (directory, port) = (directory(), free_port());
         let users = directory.path().join("users");
-        fs::write(&users, "\"postgres\" \"\"\n").unwrap();
+        fs::write(&users, format!("\"postgres\" \"{password}\"\n")).unwrap();
         let config = format!(
             "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
-             unix_socket_dir =\nauth_type = trust\nauth_file = {}\npool_mode = transaction\n\
+             unix_socket_dir =\nauth_type = {auth_type}\nauth_file = {}\npool_mode = transaction\n\
              default_pool_size = 1\n",
             server.port,
             users.display()
