@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use cluster_sdk::{
     Node, Registry, Result,
-    anyhow::ensure,
+    anyhow::{bail, ensure},
     schemars::JsonSchema,
     serde::Deserialize,
     testing::check_registry,
@@ -91,6 +91,22 @@ impl Registry for Memory {
             .map(|(_, (node, _))| Ok(node.clone()))
             .collect())
     }
+
+    async fn changed(&mut self) -> Result<()> {
+        match self.fault.as_str() {
+            "refuses the watch" => bail!("no watches here"),
+            "misreads a notification" if !self.written.is_empty() => panic!("unknown event"),
+            "notifies for nothing" => Ok(()),
+            "notifies now and then" => {
+                sleep(Duration::from_millis(100)).await;
+                Ok(())
+            }
+            "blocks in the watch" => loop {
+                std::thread::park();
+            },
+            _ => std::future::pending().await,
+        }
+    }
 }
 
 fn check(fault: &str) -> Result<()> {
@@ -101,6 +117,24 @@ fn check(fault: &str) -> Result<()> {
 fn a_correct_registry_passes() {
     check("none").unwrap();
     check("uses sessions").unwrap();
+    check("notifies now and then").unwrap();
+}
+
+#[test]
+fn a_broken_watch_is_named() {
+    std::thread::scope(|scope| {
+        for (fault, cause) in [
+            ("refuses the watch", "`changed` failed: no watches here"),
+            ("misreads a notification", "`changed` panicked: unknown event"),
+            ("notifies for nothing", "it keeps returning although nothing has changed"),
+            ("blocks in the watch", "`changed` blocks its thread"),
+        ] {
+            scope.spawn(move || {
+                let error = format!("{:#}", check(fault).unwrap_err());
+                assert!(error.contains(cause), "{fault}: {error}");
+            });
+        }
+    });
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    Node, Registry, Report, Result, StopReason, View,
+    Health, Node, Registry, Report, Result, StopReason, View,
     anyhow::bail,
     schemars::JsonSchema,
     serde::Deserialize,
@@ -24,6 +24,10 @@ enum Mode {
     Hangs,
     /// Notifies all the time.
     Babbles,
+    /// Refuses every watch.
+    RefusesWatches,
+    /// Ends one watch, and then works.
+    DropsOneWatch,
 }
 
 #[derive(Default)]
@@ -53,7 +57,7 @@ impl Memory {
         match mode {
             Mode::Fails => bail!("the disk is full"),
             Mode::Hangs => std::future::pending().await,
-            Mode::Works | Mode::Babbles => Ok(change(&self.store, answer)),
+            _ => Ok(change(&self.store, answer)),
         }
     }
 }
@@ -87,6 +91,11 @@ impl Registry for Memory {
     async fn changed(&mut self) -> Result<()> {
         match change(&self.store, |store| store.mode) {
             Mode::Babbles => Ok(()),
+            Mode::RefusesWatches => bail!("no watches here"),
+            Mode::DropsOneWatch => {
+                change(&self.store, |store| store.mode = Mode::Works);
+                bail!("the connection was idle")
+            }
             _ => std::future::pending().await,
         }
     }
@@ -120,13 +129,15 @@ fn names(report: &Report) -> Vec<String> {
 fn an_outage_is_reported_and_silences_no_node() {
     for (name, mode, reason) in [
         ("fails", Mode::Fails, "the disk is full"),
-        ("hangs", Mode::Hangs, "the store did not answer within 5 s"),
+        ("hangs", Mode::Hangs, "timed out: the store did not answer within 5 s"),
     ] {
         let host = start(name, &TestOptions::with_fake_clock());
         assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
         change(name, |store| store.mode = mode);
         let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
-        assert_eq!(status.reason.unwrap().message(), reason);
+        let message = status.reason.unwrap().to_string();
+        // Either call may be the first after the store has changed.
+        assert_eq!(message.replace("`list` ", "").replace("`announce` ", ""), reason);
         host.run_for(Duration::from_secs(1)).unwrap();
         assert_eq!(host.reports().last(), Some(&Report::Reset(View::partial([]))));
         host.run_for(Duration::from_secs(120)).unwrap();
@@ -160,6 +171,48 @@ fn needless_notifications_do_not_flood_the_store() {
     host.run_for(Duration::from_secs(60)).unwrap();
     let lists = change("babbles", |store| store.lists);
     assert!((20..=700).contains(&lists), "{lists}");
+}
+
+#[test]
+fn a_timeout_names_the_call_that_hung() {
+    change("hung", |store| store.mode = Mode::Hangs);
+    let host = start("hung", &TestOptions::with_fake_clock());
+    let reason = host.wait_for_status(|status| status.reason.is_some()).unwrap().reason.unwrap();
+    assert!(reason.message().starts_with("`connect` timed out"), "{reason}");
+}
+
+#[test]
+fn a_watch_that_keeps_failing_degrades_the_topology_and_backs_off_until_it_works() {
+    change("no watches", |store| store.mode = Mode::RefusesWatches);
+    let host = start("no watches", &TestOptions::with_fake_clock());
+    let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
+    assert_eq!(status.health, Health::Degraded);
+    assert_eq!(status.reason.unwrap().message(), "the watch keeps failing: no watches here");
+
+    let connections = || change("no watches", |store| store.clusters.len());
+    let before = connections();
+    change("no watches", |store| store.entries.insert("c@h".to_owned(), Node::try_new("c@h").unwrap()));
+    host.run_for(Duration::from_secs(60)).unwrap();
+    assert!(connections() - before <= 21, "at most one per interval, but {}", connections() - before);
+    assert!(host.reports().iter().any(|report| names(report).contains(&"c@h".to_owned())), "lists go on");
+    assert_eq!(host.status().unwrap().health, Health::Degraded);
+
+    change("no watches", |store| store.mode = Mode::Works);
+    host.run_for(Duration::from_secs(10)).unwrap();
+    assert_eq!(host.status().unwrap().health, Health::Running);
+}
+
+#[test]
+fn a_watch_that_ends_now_and_then_is_no_problem() {
+    let host = start("idle", &TestOptions::with_fake_clock());
+    for _ in 0..5 {
+        change("idle", |store| store.mode = Mode::DropsOneWatch);
+        for _ in 0..15 {
+            host.run_for(Duration::from_secs(1)).unwrap();
+            assert_eq!(host.status().unwrap().reason, None);
+        }
+    }
+    assert_eq!(change("idle", |store| store.clusters.len()), 6);
 }
 
 #[test]

@@ -170,7 +170,8 @@ pub trait Registry: Sized + 'static {
     /// list, and the load on the store grows quadratically with the number of nodes.
     ///
     /// # Errors
-    /// Return an error if the connection is lost.
+    /// Return an error if the connection is lost, and the SDK reconnects. After two errors within two intervals, the
+    /// topology is degraded, and the watch is only tried once per interval until it has lasted that long.
     fn changed(&mut self) -> impl Future<Output = Result<()>> {
         std::future::pending()
     }

@@ -5,9 +5,12 @@ use std::{future::Future, pin::Pin, time::Duration};
 use anyhow::Result;
 use cluster_types::{LocalNode, StopReason};
 use cluster_types::{Node, Reason, Report};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use self::protocol::{Protocol, StoreOperation};
+use self::{
+    protocol::{Protocol, StoreOperation},
+    watch::WatchFailures,
+};
 use crate::authoring::{
     context::Context,
     diagnosis::{Check, CheckResult},
@@ -16,14 +19,19 @@ use crate::authoring::{
 };
 
 pub(crate) mod protocol;
+mod watch;
 
 /// The timeout for an operation once the topology has been stopped.
 const LAST_OPERATION_TIMEOUT: Duration = Duration::from_secs(1);
 const SKIPPED_HELP: &str = "correct or delete the entry in the store";
 
 #[derive(Debug, thiserror::Error)]
-#[error("the store did not answer within {} s", .0.as_secs_f64())]
-struct NoAnswer(Duration);
+#[error("`{method}` timed out: the store did not answer within {} s", limit.as_secs_f64())]
+struct NoAnswer {
+    /// The [`Registry`] method that hung.
+    method: &'static str,
+    limit: Duration,
+}
 
 struct RunningRegistry {
     ctx: Context,
@@ -34,6 +42,7 @@ struct RunningRegistry {
     timeout: Duration,
     /// Why entries in the last list were skipped.
     skipped: Option<Reason>,
+    watch_failures: WatchFailures,
     stopping: Pin<Box<dyn Future<Output = StopReason>>>,
     stopped: Option<StopReason>,
 }
@@ -45,6 +54,7 @@ pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<
         stopping: Box::pin(ctx.stopping()),
         stopped: None,
         skipped: None,
+        watch_failures: WatchFailures::new(R::interval(&config)),
         cluster: String::new(),
         protocol,
         timeout: R::TIMEOUT,
@@ -73,13 +83,16 @@ pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<
 
 /// Connects to the store and reads the list once.
 pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -> Vec<Check> {
+    // Both calls share one time limit, because `doctor` waits only a few seconds.
+    let deadline = Instant::now() + R::TIMEOUT;
+    let no_answer = |method| NoAnswer { method, limit: R::TIMEOUT };
     let listed = async {
-        let mut store = R::connect(&config, &local.cluster).await?;
-        Ok((valid_nodes(store.list().await?), store.checks()))
+        let connected = timeout_at(deadline, R::connect(&config, &local.cluster)).await;
+        let mut store = connected.map_err(|_elapsed| no_answer("connect"))??;
+        let entries = timeout_at(deadline, store.list()).await.map_err(|_elapsed| no_answer("list"))??;
+        anyhow::Ok((valid_nodes(entries), store.checks()))
     };
-    let listed: Result<_> =
-        timeout(R::TIMEOUT, listed).await.unwrap_or_else(|_| Err(NoAnswer(R::TIMEOUT).into()));
-    let (first, others) = match listed {
+    let (first, others) = match listed.await {
         Ok(((nodes, None), checks)) => {
             (Check::pass("store", format!("it has {} nodes", nodes.len())), checks)
         }
@@ -104,18 +117,18 @@ impl RunningRegistry {
         let result = match (store.as_mut(), operation) {
             (Some(store), StoreOperation::List) => self.list(store).await,
             (Some(store), StoreOperation::Announce(node, ttl)) => {
-                let announced = self.attempt(store.announce(&node, ttl)).await;
+                let announced = self.attempt("announce", store.announce(&node, ttl)).await;
                 self.ctx.count("heartbeats", 1);
                 announced.map(|()| self.protocol.handle_announced(node, now(), fastrand::f64()))
             }
             (Some(store), StoreOperation::Withdraw(node, ttl)) => {
-                let withdrawn = self.attempt(store.withdraw(&node, ttl)).await;
+                let withdrawn = self.attempt("withdraw", store.withdraw(&node, ttl)).await;
                 withdrawn.map(|()| self.protocol.handle_withdrawn())
             }
             (_, StoreOperation::Connect) | (None, _) => {
                 let cluster = self.cluster.clone();
                 self.ctx.count("connections", 1);
-                let connected = self.attempt(R::connect(config, &cluster)).await;
+                let connected = self.attempt("connect", R::connect(config, &cluster)).await;
                 connected.map(|connected| {
                     *store = Some(connected);
                     self.protocol.handle_connected(now());
@@ -133,7 +146,7 @@ impl RunningRegistry {
     }
 
     async fn list<R: Registry>(&mut self, store: &mut R) -> Result<()> {
-        let (nodes, skipped) = valid_nodes(self.attempt(store.list()).await?);
+        let (nodes, skipped) = valid_nodes(self.attempt("list", store.list()).await?);
         self.skipped = skipped;
         self.ctx.count("lists", 1);
         self.protocol.handle_list(nodes, now(), fastrand::f64());
@@ -141,7 +154,11 @@ impl RunningRegistry {
     }
 
     /// Waits for an operation's result, reporting an outage in the meantime if it takes too long.
-    async fn attempt<T>(&mut self, operation: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn attempt<T>(
+        &mut self,
+        method: &'static str,
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let mut operation = Box::pin(operation);
         let began = Instant::now();
         loop {
@@ -155,7 +172,7 @@ impl RunningRegistry {
                 reason = &mut self.stopping, if self.stopped.is_none() => self.stopped = Some(reason),
                 () = sleep_until(report_at.map_or(deadline, |at| at.min(deadline))) => {
                     if Instant::now() >= deadline {
-                        return Err(NoAnswer(allowed).into());
+                        return Err(NoAnswer { method, limit: allowed }.into());
                     }
                     self.report();
                 }
@@ -167,7 +184,11 @@ impl RunningRegistry {
     async fn wait<R: Registry>(&mut self, store: &mut Option<R>) {
         let until = Instant::from_std(self.protocol.poll_timeout());
         let is_changed = self.protocol.is_changed();
+        let retry_at = self.watch_failures.retry_at().filter(|at| *at > Instant::now());
         let changed = async {
+            if let Some(at) = retry_at {
+                sleep_until(at).await;
+            }
             match store {
                 Some(store) if !is_changed => store.changed().await,
                 _ => std::future::pending().await,
@@ -182,6 +203,7 @@ impl RunningRegistry {
                 Ok(()) => self.protocol.handle_change(now()),
                 Err(err) => {
                     *store = None;
+                    self.watch_failures.record(error_reason(&err), Instant::now());
                     self.handle_failure(&err);
                 }
             }
@@ -215,6 +237,7 @@ impl RunningRegistry {
             .with_help("give each node its own name; the entry of a process that has ended expires soon")
         });
         let (mut problems, mut notes) = (Vec::from_iter(rival), Vec::from_iter(self.skipped.clone()));
+        problems.extend(self.watch_failures.problem(Instant::now()).cloned());
         for Check { result, message, help, .. } in checks {
             let mut reason = Reason::new(message);
             if let Some(help) = help {

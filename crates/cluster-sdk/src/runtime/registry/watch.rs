@@ -1,0 +1,59 @@
+//! Tells a registry's broken watch from one that has merely lost its connection.
+
+use std::time::Duration;
+
+use cluster_types::Reason;
+use tokio::time::Instant;
+
+/// For how many intervals a failure is remembered. A broken watch pauses for one, and has another to fail again.
+const REMEMBERED_INTERVALS: u32 = 2;
+
+/// The recent failures of [`Registry::changed`](crate::Registry::changed).
+#[derive(Debug)]
+pub(super) struct WatchFailures {
+    interval: Duration,
+    last: Option<Failure>,
+}
+
+#[derive(Debug)]
+enum Failure {
+    /// Servers and proxies close idle connections, so this isn't worth reporting.
+    Single { at: Instant },
+    /// It came soon after the one before.
+    Repeated { at: Instant, reason: Reason },
+}
+
+impl WatchFailures {
+    pub(super) fn new(interval: Duration) -> Self {
+        Self { interval, last: None }
+    }
+
+    pub(super) fn record(&mut self, reason: Reason, now: Instant) {
+        self.last = Some(match self.recent(now) {
+            None => Failure::Single { at: now },
+            Some(_) => Failure::Repeated { at: now, reason: reason.context("the watch keeps failing") },
+        });
+    }
+
+    /// Returns why the watch is broken, if it is.
+    pub(super) fn problem(&self, now: Instant) -> Option<&Reason> {
+        match self.recent(now)? {
+            Failure::Single { .. } => None,
+            Failure::Repeated { reason, .. } => Some(reason),
+        }
+    }
+
+    /// Returns when to try a broken watch again. Each failure costs a connection, and lists go on in the meantime.
+    pub(super) fn retry_at(&self) -> Option<Instant> {
+        match self.last.as_ref()? {
+            Failure::Single { .. } => None,
+            Failure::Repeated { at, .. } => Some(*at + self.interval),
+        }
+    }
+
+    fn recent(&self, now: Instant) -> Option<&Failure> {
+        let last = self.last.as_ref()?;
+        let (Failure::Single { at } | Failure::Repeated { at, .. }) = last;
+        (now < *at + self.interval * REMEMBERED_INTERVALS).then_some(last)
+    }
+}
