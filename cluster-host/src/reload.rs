@@ -5,6 +5,7 @@
 //!                                                           └────────► dry run
 //! ```
 
+mod active;
 mod diff;
 mod dry_run;
 
@@ -13,36 +14,37 @@ use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    thread,
     time::Duration,
 };
 
 use cluster_client::Preview;
 use cluster_core::{NodeName, TopologyName};
 use cluster_loader::{PluginFile, PluginRegistry};
-use cluster_sdk::{ExportKind, config::key_path, watch::FileWatcher};
-use libcluster_engine::EngineHandle;
+use cluster_sdk::{config::key_path, watch::FileWatcher};
 use tokio::{
-    sync::{Mutex, Semaphore, oneshot, watch},
+    sync::{Mutex, Semaphore, watch},
     task::spawn_blocking,
     time::timeout,
 };
 use tracing::{info, warn};
 
-pub(crate) use self::diff::ConfigDiff;
 #[cfg(test)]
 pub(crate) use self::diff::{HookChanges, RESTART_KEYS};
 use self::{
+    active::ask_plugins,
     diff::{RestartRequired, UNCHANGED},
     dry_run::dry_run,
 };
+pub(crate) use self::{
+    active::{ActiveConfig, ReloadTargets},
+    diff::ConfigDiff,
+};
 use crate::{
     config::{self, Config, Diagnostic},
-    hooks::HookRunner,
     net::FileId,
     platform,
-    resolved::{PluginError, ResolvedConfig, UnusablePlugin},
-    status::{Counters, ReadinessCheck},
+    resolved::{PluginError, ResolvedConfig},
+    status::Counters,
     text::{joined, prefixed},
 };
 
@@ -68,29 +70,15 @@ pub(crate) struct ConfigReloader {
     /// The table in `[services]` that this daemon runs.
     service: Option<String>,
     meters: Arc<Counters>,
-    targets: ReloadTargets,
-    /// Held for a whole reload, which a plugin can hold up for seconds.
-    turn: Mutex<()>,
-    /// Only held for a moment, because `status` needs it.
+    pub(crate) active: Arc<ActiveConfig>,
     seen: Mutex<LastSeen>,
     detached: Arc<Semaphore>,
     /// Whether the last reload was refused.
     refused: watch::Sender<bool>,
 }
 
-/// The parts of the daemon that a reload changes.
-#[derive(Debug)]
-pub(crate) struct ReloadTargets {
-    pub(crate) engine: EngineHandle,
-    pub(crate) hooks: Arc<HookRunner>,
-    pub(crate) readiness: Arc<ReadinessCheck>,
-}
-
 #[derive(Debug)]
 struct LastSeen {
-    /// The active configuration's plugins.
-    registry: Arc<PluginRegistry>,
-    active: ResolvedConfig,
     /// The state of the files at the last reload, even if it was refused.
     read: Fingerprint,
     /// The keys that need a restart, if the last reload was refused because of them.
@@ -168,50 +156,24 @@ struct ValidatedConfig {
 }
 
 impl ConfigReloader {
+    /// Creates the reloader of a daemon that has started with `started`, from the file `config`.
     pub(crate) fn new(
         config: &Path,
         read: Fingerprint,
-        active: ResolvedConfig,
-        targets: ReloadTargets,
-        registry: Arc<PluginRegistry>,
+        started: &Config,
+        active: Arc<ActiveConfig>,
         meters: Arc<Counters>,
     ) -> Self {
-        let node = active.config.node.as_ref().map(|node| node.name.clone());
-        let service = active.config.service.clone();
         Self {
             config: config.to_owned(),
-            node,
-            service,
+            node: started.node.as_ref().map(|node| node.name.clone()),
+            service: started.service.clone(),
             meters,
-            targets,
-            turn: Mutex::new(()),
-            seen: Mutex::new(LastSeen { registry, active, read, restart_keys: None }),
+            active,
+            seen: Mutex::new(LastSeen { read, restart_keys: None }),
             detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
             refused: watch::Sender::new(false),
         }
-    }
-
-    /// Returns the active configuration's plugins.
-    pub(crate) async fn registry(&self) -> Arc<PluginRegistry> {
-        Arc::clone(&self.seen.lock().await.registry)
-    }
-
-    /// Returns the active configuration.
-    pub(crate) async fn active(&self) -> Config {
-        self.seen.lock().await.active.config.clone()
-    }
-
-    /// Returns the plugins that were unusable at the last reload, or else at the start, and haven't recovered.
-    pub(crate) async fn unusable_plugins(&self) -> Vec<UnusablePlugin> {
-        let without_plugin = self.targets.engine.topologies_without_plugin();
-        let active = &self.seen.lock().await.active;
-        let has_recovered = |UnusablePlugin { topology, kind, .. }: &UnusablePlugin| {
-            let strategy = active.desired.topologies.get(topology).and_then(|it| it.strategy.as_ref());
-            *kind == ExportKind::Strategy
-                && strategy.is_some_and(|strategy| !strategy.has_answered())
-                && !without_plugin.contains(topology)
-        };
-        active.unusable.iter().filter(|plugin| !has_recovered(plugin)).cloned().collect()
     }
 
     /// Returns the daemon's `--instance`, if its table or its file reveals that.
@@ -238,7 +200,7 @@ impl ConfigReloader {
     pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
         loop {
             let config = self.config.clone();
-            let directories = self.registry().await.directories().to_vec();
+            let directories = self.active.registry().await.directories().to_vec();
             let mut watcher =
                 spawn_blocking(move || FileWatcher::new(watched_paths(config, &directories))).await??;
 
@@ -250,7 +212,7 @@ impl ConfigReloader {
             let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
 
             // A reload that somebody else has begun may be reading the same change.
-            drop(self.turn.lock().await);
+            drop(self.active.turn().await);
             if self.is_outdated().await {
                 let _logged = self.reload().await;
             }
@@ -269,8 +231,8 @@ impl ConfigReloader {
 
     /// Reads the configuration and the plugins again, and applies them.
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let _turn = self.turn.lock().await;
-        let (old_registry, active) = self.current().await;
+        let _turn = self.active.turn().await;
+        let (old_registry, active) = self.active.current().await;
         let read = Fingerprint::new(&self.config, old_registry.directories());
 
         let applied = async {
@@ -281,11 +243,7 @@ impl ConfigReloader {
             let changes = self.compare(&active, &resolved)?;
             let plugin_files = file_changes(&old_registry, &registry);
 
-            // Nobody may see the new topologies next to the old plugins.
-            let mut seen = self.seen.lock().await;
-            self.targets.apply(&resolved).await?;
-            seen.active = resolved;
-            seen.registry = Arc::new(registry);
+            self.active.replace(Arc::new(registry), resolved).await?;
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
 
@@ -305,8 +263,8 @@ impl ConfigReloader {
 
     /// Whether the files have changed since they were last read.
     pub(crate) async fn is_outdated(&self) -> bool {
-        let seen = self.seen.lock().await;
-        seen.read != Fingerprint::new(&self.config, seen.registry.directories())
+        let registry = self.active.registry().await;
+        self.seen.lock().await.read != Fingerprint::new(&self.config, registry.directories())
     }
 
     /// Returns a channel that tells whether the last reload was refused.
@@ -317,22 +275,17 @@ impl ConfigReloader {
     /// Returns what a reload would change. Each new or changed strategy runs once, to find out which nodes
     /// would join or leave.
     pub(crate) async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
-        let (registry, active) = self.current().await;
+        let (registry, active) = self.active.current().await;
         let (scanned, checked) = self.check(&registry, &active.config).await?;
         let ValidatedConfig { mut resolved, warnings } = checked?;
 
         resolved.keep_strategies_of(&active);
         let changes = self.compare(&active, &resolved)?;
 
-        let engine = &self.targets.engine;
+        let engine = self.active.engine();
         engine.check_change(resolved.desired.clone()).await?;
         let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;
         Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
-    }
-
-    async fn current(&self) -> (Arc<PluginRegistry>, ResolvedConfig) {
-        let seen = self.seen.lock().await;
-        (Arc::clone(&seen.registry), seen.active.clone())
     }
 
     /// Rescans the plugin directory, and checks the configuration against it. The registry is returned even
@@ -346,28 +299,13 @@ impl ConfigReloader {
         let active = active.clone();
         let registry = Arc::clone(registry);
 
-        // Reading files and asking plugins both block. A runtime would wait for one of its own threads when the daemon
-        // stops, so this gets a separate one.
-        let (sender, result) = oneshot::channel();
         let work = move || {
             let mut registry = registry.rescan();
             let checked = check(&path, &active, &mut registry);
-            drop(sender.send((registry, checked)));
+            (registry, checked)
         };
-        thread::Builder::new().name("reload".to_owned()).spawn(work).map_err(ReloadError::Thread)?;
+        let result = ask_plugins(work).map_err(ReloadError::Thread)?;
         result.await.map_err(|_panicked| ReloadError::Check("its thread has panicked".to_owned()))
-    }
-}
-
-impl ReloadTargets {
-    async fn apply(
-        &self,
-        ResolvedConfig { config, desired, .. }: &ResolvedConfig,
-    ) -> Result<(), ReloadError> {
-        // The hooks go first, so that a new one sees the events that this reload causes.
-        self.engine.apply(desired.clone(), || self.hooks.apply(config, self.engine.log())).await?;
-        self.readiness.configure(config, desired.attaches());
-        Ok(())
     }
 }
 

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
-use cluster_loader::{CONNECTOR_DEFAULT, PluginRegistry, connectors::stdio};
+use cluster_loader::{CONNECTOR_DEFAULT, MissingPlugin, PluginRegistry, connectors::stdio};
 use cluster_sdk::{ExportKind, LocalNode};
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-    DisconnectAfter, ErlangNode, ResolvedPlugin, RestartPolicy, Sources, Surroundings,
+    DisconnectAfter, ErlangNode, ResolvedPlugin, RestartPolicy, Sources, Surroundings, UNPROTECTED,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -39,7 +39,7 @@ pub(crate) struct ResolvedConfig {
 }
 
 /// A strategy or connector that a daemon would start without.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnusablePlugin {
     pub(crate) topology: TopologyName,
     pub(crate) kind: ExportKind,
@@ -50,6 +50,8 @@ pub(crate) struct UnusablePlugin {
 struct Resolver<'a> {
     registry: &'a PluginRegistry,
     surroundings: Surroundings,
+    /// An earlier result for the same configuration. Its plugins are kept, unless they have broken down.
+    earlier: Option<&'a ResolvedConfig>,
     unusable: Vec<UnusablePlugin>,
 }
 
@@ -59,9 +61,52 @@ struct ParentProcess;
 
 impl ResolvedConfig {
     /// Finds and checks a configuration's plugins.
-    pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, PluginError> {
+    pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, PluginError> {
         registry.apply_config(&config.plugins);
-        let mut resolver = Resolver { registry, surroundings: config.surroundings(), unusable: Vec::new() };
+        Self::resolve(config, registry, None)
+    }
+
+    /// Whether a plugin crashed or hung in the check. It doesn't run until it has been [asked again](Self::resolve_again).
+    pub(crate) fn has_broken_down_plugins(&self) -> bool {
+        let strategies = self.desired.topologies.values().filter_map(|it| it.strategy.as_ref());
+        let connectors = self.desired.connectors.iter().map(|it| &it.plugin);
+        strategies.chain(connectors).any(|plugin| plugin.breakdown().is_some())
+    }
+
+    /// Checks the plugins that have broken down once more, and leaves the others alone.
+    pub(crate) fn resolve_again(&self, registry: &PluginRegistry) -> Result<Self, PluginError> {
+        let mut resolved = Self::resolve(self.config.clone(), registry, Some(self))?;
+        resolved.keep_sources(&self.desired.sources());
+        Ok(resolved)
+    }
+
+    pub(crate) fn is_unusable(&self, topology: &TopologyName, kind: ExportKind) -> bool {
+        self.unusable_plugin(topology, kind).is_some()
+    }
+
+    fn unusable_plugin(&self, topology: &TopologyName, kind: ExportKind) -> Option<&UnusablePlugin> {
+        self.unusable.iter().find(|it| it.topology == *topology && it.kind == kind)
+    }
+
+    fn plugin(&self, topology: &TopologyName, kind: ExportKind) -> Option<&ResolvedPlugin> {
+        match kind {
+            ExportKind::Strategy => self.desired.topologies.get(topology)?.strategy.as_ref(),
+            ExportKind::Connector => self
+                .desired
+                .connectors
+                .iter()
+                .find(|it| it.topologies.contains(topology))
+                .map(|it| &it.plugin),
+        }
+    }
+
+    fn resolve(
+        mut config: Config,
+        registry: &PluginRegistry,
+        earlier: Option<&Self>,
+    ) -> Result<Self, PluginError> {
+        let mut resolver =
+            Resolver { registry, surroundings: config.surroundings(), earlier, unusable: Vec::new() };
         let mut topologies = BTreeMap::new();
         let mut connectors = Vec::<DesiredConnector>::new();
 
@@ -138,12 +183,29 @@ impl Resolver<'_> {
         topology: &TopologyName,
         wanted: &PluginRef<'_>,
     ) -> Result<ResolvedPlugin, PluginError> {
-        let (plugin, problem) = wanted.resolve(self.registry, &self.surroundings);
-        if let Some(problem) = problem {
-            if problem.severity == Severity::Error {
+        if let Some(earlier) = self.earlier
+            && let Some(plugin) = earlier.plugin(topology, wanted.kind)
+            && plugin.breakdown().is_none()
+        {
+            self.unusable.extend(earlier.unusable_plugin(topology, wanted.kind).cloned());
+            return Ok(plugin.clone());
+        }
+
+        let (mut plugin, problem) = wanted.resolve(self.registry, &self.surroundings);
+        let mut reason = match problem {
+            Some(problem) if problem.severity == Severity::Error => {
                 return Err(PluginError { topology: topology.clone(), reason: problem.reason() });
             }
-            let reason = problem.reason();
+            problem => problem.map(|problem| problem.reason()),
+        };
+
+        // The config's check refuses such a strategy, but only if it has answered there.
+        if plugin.properties.is_unauthenticated && self.surroundings.secret.is_some() {
+            plugin.handle = Arc::new(MissingPlugin(UNPROTECTED.to_owned()));
+            plugin.problem = Some(cluster_sdk::host::PluginError::Unknown(UNPROTECTED.to_owned()));
+            reason = Some(UNPROTECTED.into());
+        }
+        if let Some(reason) = reason {
             self.unusable.push(UnusablePlugin { topology: topology.clone(), kind: plugin.kind, reason });
         }
         Ok(plugin)

@@ -121,7 +121,7 @@ impl Backend for HostHandle {
     fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
         Box::pin(async move {
             let registry = match &self.reloader {
-                Some(reloader) => reloader.registry().await,
+                Some(reloader) => reloader.active.registry().await,
                 None => Arc::clone(&self.registry),
             };
             let uses = self.engine.topologies().into_iter().flat_map(|(topology, stats)| {

@@ -27,7 +27,7 @@ use crate::{
     hooks::{HookRunner, Hooks},
     net::Listener,
     platform,
-    reload::{ConfigReloader, Fingerprint, ReloadTargets},
+    reload::{ActiveConfig, ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
     state::{History, PeersFile, RestoredState, StateError, StoreKey},
 };
@@ -204,25 +204,22 @@ impl HostBuilder {
         };
         handle.counters.plugins(&handle.registry);
         handle.readiness.configure(&resolved.config, resolved.desired.attaches());
+        let targets = ReloadTargets {
+            engine: engine.handle().clone(),
+            hooks: Arc::clone(&hooks),
+            readiness: Arc::clone(&handle.readiness),
+        };
+        let config = resolved.config.clone();
+        let active = Arc::new(ActiveConfig::new(resolved, Arc::clone(&handle.registry), targets));
         if let Some(file) = file {
-            let targets = ReloadTargets {
-                engine: engine.handle().clone(),
-                hooks: Arc::clone(&hooks),
-                readiness: Arc::clone(&handle.readiness),
-            };
             let read = self.read.unwrap_or_else(|| Fingerprint::new(&file, handle.registry.directories()));
-            let reloader = ConfigReloader::new(
-                &file,
-                read,
-                resolved,
-                targets,
-                Arc::clone(&handle.registry),
-                Arc::clone(&handle.counters),
-            );
+            let reloader =
+                ConfigReloader::new(&file, read, &config, Arc::clone(&active), Arc::clone(&handle.counters));
             handle.reloader = Some(Arc::new(reloader));
         }
 
         let (serving, stopping) = watch::channel(());
+        tokio::spawn(recover_plugins(active, stopping.clone()));
         let parts = Parts::default();
         let servers = servers.start(&parts, &handle, &stopping).map_err(StartError::Thread)?;
         Ok(Host { handle, engine, hooks, serving, servers, parts })
@@ -354,6 +351,13 @@ fn open_state(config: &Config, default: Option<&Path>) -> Result<Option<Restored
             Ok(open(default).inspect_err(|error| warn!(err = %error, "no state is saved")).ok())
         }
         (None, None) => Ok(None),
+    }
+}
+
+async fn recover_plugins(active: Arc<ActiveConfig>, stopping: watch::Receiver<()>) {
+    tokio::select! {
+        () = active.recover_plugins() => {}
+        () = stopped(stopping) => {}
     }
 }
 

@@ -98,12 +98,12 @@ pub(super) async fn of_files(reloader: &ConfigReloader) -> Findings {
 
 async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     let file = reloader.config.clone();
-    let active = reloader.active().await;
+    let active = reloader.active.config().await;
     let read = spawn_blocking(move || read_files(&file, &active)).await;
     let (config, mut findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
 
     // An earlier version of such a plugin may still be running, which hides the problem.
-    for UnusablePlugin { topology, reason, .. } in reloader.unusable_plugins().await {
+    for UnusablePlugin { topology, reason, .. } in reloader.active.unusable_plugins().await {
         let message = format!("topology {topology} would start without its plugin: {reason}");
         findings.risks.push(risk(message, reason.help().unwrap_or(WARNING_HELP)));
     }
@@ -165,7 +165,7 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
 /// Returns the secrets that a restart would bring, or `None` if they or the config file can't be read.
 pub(super) async fn secrets_on_disk(reloader: &ConfigReloader) -> Option<Vec<String>> {
     let file = reloader.config.clone();
-    let service = reloader.active().await.service;
+    let service = reloader.active.config().await.service;
     let read = move || {
         let loaded = config::load_service(&file, service.as_deref(), &platform::variable, None).ok()?;
         loaded.config.failure_detector?.secrets().ok()

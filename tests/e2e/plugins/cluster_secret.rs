@@ -1,4 +1,4 @@
-//! Which strategies get the cluster's secret.
+//! Which strategies get the cluster's secret, and what else follows from their properties.
 
 use std::{fs, path::PathBuf};
 
@@ -85,6 +85,19 @@ fn only_a_strategy_that_needs_the_secret_and_has_none_gets_it() {
         let secrets = Machine::start(properties, options, "").secrets();
         assert_eq!(secrets, [expected.map(str::to_owned)], "{properties}{options}");
     }
+}
+
+#[test]
+fn a_strategy_that_recovers_from_a_breakdown_gets_its_real_properties() {
+    let machine = Machine::start(r#"{\"missing_is_leaving\":true}"#, "", "abort();");
+    fs::write(machine.file("nodes"), "theirs@h dropped@h").unwrap();
+    machine.host.wait_health("hall", "degraded", &["SIGABRT"]);
+
+    fs::write(machine.file("repaired"), "").unwrap();
+    machine.host.wait_up(&["dropped@h", "theirs@h"]);
+    test_support::write_file(&machine.file("nodes"), "theirs@h");
+    // With the default properties, it would stay `up` until it's removed.
+    machine.host.wait("the dropped node to be leaving", |view| view.state("dropped@h") == Some("leaving"));
 }
 
 #[test]

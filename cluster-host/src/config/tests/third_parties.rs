@@ -78,7 +78,10 @@ fn review(text: &str) -> String {
         plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin).unwrap();
 
     let (diagnostics, derived) = match config::load_service(&file, None, &|_| None, Some(&mut registry)) {
-        Ok(loaded) => (config::warnings(&loaded), format!("{:?}", loaded.config.topologies)),
+        Ok(loaded) => {
+            let diagnostics = [loaded.plugin_errors.clone(), config::warnings(&loaded)].concat();
+            (diagnostics, format!("{:?}", loaded.config.topologies))
+        }
         Err(errors) => (errors, String::new()),
     };
     let lines = diagnostics.iter().map(|it| format!("{}: {}; {:?}\n", it.path, it.message, it.help));
@@ -148,8 +151,7 @@ fn a_cluster_secret_is_refused_beside_a_strategy_that_has_no_secret() {
 }
 
 #[test]
-fn a_strategy_that_fails_to_state_its_properties_gets_a_warning() {
+fn a_strategy_that_fails_to_state_its_properties_is_unusable() {
     let reviewed = review("topologies.t.strategy = 'secretive'");
-    assert!(reviewed.contains("topologies.t.config: the strategy failed to describe"), "{reviewed}");
-    assert!(reviewed.contains("no comment"), "{reviewed}");
+    assert!(reviewed.contains("topologies.t.strategy: panicked: no comment"), "{reviewed}");
 }

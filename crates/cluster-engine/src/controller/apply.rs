@@ -112,6 +112,10 @@ impl Controller {
             return;
         };
 
+        // A connector that had broken down in the check couldn't say so before.
+        if desired.attaches() && !before.attaches() {
+            self.ctx.local_node.await_connector(id, &desired.plugin.name);
+        }
         self.membership.change_connector(desired.spec(id));
         if before.plugin.has_same_options(&desired.plugin) && before.plugin.code == desired.plugin.code {
             instance.set_topologies(&desired.topologies);

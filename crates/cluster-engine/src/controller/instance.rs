@@ -118,7 +118,10 @@ impl SupervisedInstance {
         args.log_level = LevelFilter::current();
         args.members_max = self.spec.lists.members_max();
 
-        let plugin = handle.start(&args, Arc::clone(&callbacks) as _);
+        let plugin = match self.spec.plugin.breakdown() {
+            Some(breakdown) => Err(breakdown.clone()),
+            None => handle.start(&args, Arc::clone(&callbacks) as _),
+        };
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
 

@@ -1,6 +1,6 @@
 //! A strategy or connector, together with the code that runs it.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use cluster_core::Isolation;
 use cluster_types::{
@@ -8,9 +8,8 @@ use cluster_types::{
     plugin::{Export, PluginError, PluginHandle},
 };
 use serde_json::Value;
-use tracing::warn;
 
-use super::secret::{AskFirst, SECRET_OPTION, find_export, has_secret_option, supply_secret};
+use super::secret::{SECRET_OPTION, find_export, has_secret_option, supply_secret, unless_declined};
 use crate::identity::Identity;
 
 /// A strategy or connector whose plugin has been found, and is ready to start.
@@ -26,8 +25,8 @@ pub struct ResolvedPlugin {
     pub handle: PluginHandle,
     /// Which code runs, and where. The instance restarts when this changes.
     pub code: Identity,
-    /// Why it isn't expected to work. It still gets to start, in case the cause goes away, but as a connector it doesn't
-    /// replace a usable one.
+    /// Why it isn't expected to work. Unless that's a [breakdown](Self::breakdown), it still gets to start, in case
+    /// the cause goes away. As a connector, it doesn't replace a usable one.
     pub problem: Option<PluginError>,
     /// How the plugin describes it, unless that failed. Its schema is left out, because each copy would take 40 kB.
     pub offer: Option<Export>,
@@ -76,15 +75,7 @@ impl ResolvedPlugin {
         if let Some(offer) = &mut plugin.offer {
             offer.schema = Value::Null;
         }
-        plugin.problem = match needs {
-            Ok(()) => plugin.validate(&surroundings.local, has_own_secret).err(),
-            Err(error) => {
-                if let (ExportKind::Strategy, Some(secret)) = (kind, &surroundings.secret) {
-                    plugin.handle = Arc::new(AskFirst::new(plugin.handle, secret.clone(), error.clone()));
-                }
-                Some(error)
-            }
-        };
+        plugin.problem = needs.and_then(|()| plugin.validate(&surroundings.local, has_own_secret)).err();
         plugin
     }
 
@@ -96,6 +87,14 @@ impl ResolvedPlugin {
     /// Whether the plugin has answered our questions, even if only to refuse its options.
     pub fn has_answered(&self) -> bool {
         matches!(self.problem, None | Some(PluginError::Config(_)))
+    }
+
+    /// Returns how the plugin crashed or hung, if it did so instead of answering.
+    ///
+    /// It can't start until it has been resolved again. It would run with the wrong defaults, and a strategy might fall
+    /// back on another key and split the cluster, or let anybody in.
+    pub fn breakdown(&self) -> Option<&PluginError> {
+        self.problem.as_ref().filter(|problem| problem.is_breakdown())
     }
 
     pub(crate) fn isolation(&self) -> Isolation {
@@ -118,16 +117,7 @@ impl ResolvedPlugin {
         if let (Some(offer), Some(secret)) = (&self.offer, &surroundings.secret) {
             supply_secret(&*self.handle, offer, &mut self.config, secret, local)?;
         }
-        match self.handle.properties(&self.name, &self.config, local) {
-            Ok(properties) => self.properties = properties,
-            Err(error) if error.is_breakdown() => {
-                // The daemon asks again after it has checked the config, and only the log can show a failure then.
-                warn!(strategy = self.name, err = %error, "cannot read a strategy's properties");
-                self.properties.warnings.push(properties_warning(&error));
-            }
-            // The ABI lets a plugin ignore the question.
-            Err(_) => {}
-        }
+        self.properties = unless_declined(self.handle.properties(&self.name, &self.config, local))?;
 
         if self.properties.needs_secret && !self.offer.as_ref().is_some_and(has_secret_option) {
             let warning =
@@ -161,11 +151,4 @@ impl fmt::Debug for Surroundings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Surroundings").field("local", &self.local).finish_non_exhaustive()
     }
-}
-
-fn properties_warning(error: &PluginError) -> ConfigError {
-    let message =
-        format!("the strategy failed to describe its source, so it's treated as a plain list: {error}");
-    let help = "reload to try again, and report it to the plugin's author if it persists";
-    ConfigError::new("", message).with_help(help)
 }

@@ -1,12 +1,9 @@
 //! Gives the cluster's secret to the strategies that say they need it, and to no others.
 
-use std::{fmt, sync::Arc, thread};
-
 use cluster_types::{
-    ConfigError, ExportKind, LocalNode, Secret,
-    plugin::{Export, HostCallbacks, InstanceArgs, InstanceHandle, Plugin, PluginError, PluginHandle},
+    ExportKind, LocalNode, Secret,
+    plugin::{Export, Plugin, PluginError},
 };
-use parking_lot::Mutex;
 use serde_json::Value;
 
 /// Why a cluster with a secret refuses a strategy that is unauthenticated.
@@ -17,26 +14,6 @@ pub const UNPROTECTED: &str =
 pub(super) const SECRET_OPTION: &str = "secret";
 /// The options with which users give a strategy a key of its own.
 const KEY_OPTIONS: [&str; 3] = [SECRET_OPTION, "cookie_file", "cookie_env"];
-
-/// Stands in for a plugin that broke down before it could say how a strategy authenticates.
-///
-/// The strategy might fall back on another key and split the cluster, or let anybody in. So each start fails until the
-/// plugin has answered, and has the question repeated on another thread.
-pub(super) struct AskFirst {
-    plugin: PluginHandle,
-    secret: Value,
-    answer: Arc<Mutex<Answer>>,
-}
-
-#[derive(Clone)]
-enum Answer {
-    /// The last attempt failed, and the next start makes another.
-    Failed(PluginError),
-    /// An attempt is in flight, after this failure.
-    Awaited(PluginError),
-    /// The options to start with.
-    Given(Value),
-}
 
 /// Returns the cluster's secrets as a strategy's option.
 pub fn secrets_config(secrets: &[Secret]) -> Value {
@@ -88,85 +65,7 @@ pub(super) fn supply_secret(
     Ok(())
 }
 
-/// Takes any error other than a breakdown for an empty answer.
-fn unless_declined<T: Default>(answer: Result<T, PluginError>) -> Result<T, PluginError> {
+/// Takes any error other than a breakdown for an empty answer, since the ABI lets a plugin ignore a question.
+pub(super) fn unless_declined<T: Default>(answer: Result<T, PluginError>) -> Result<T, PluginError> {
     answer.or_else(|error| if error.is_breakdown() { Err(error) } else { Ok(T::default()) })
-}
-
-impl AskFirst {
-    pub(super) fn new(plugin: PluginHandle, secret: Value, error: PluginError) -> Self {
-        Self { plugin, secret, answer: Arc::new(Mutex::new(Answer::Failed(error))) }
-    }
-
-    /// Asks on another thread, because the controller must never wait for a plugin.
-    fn ask_again(&self, start: &InstanceArgs) -> Result<(), PluginError> {
-        let plugin = Arc::clone(&self.plugin);
-        let secret = self.secret.clone();
-        let answer = Arc::clone(&self.answer);
-        let start = start.clone();
-        let ask = move || {
-            let config = config_for(&*plugin, start, &secret);
-            *answer.lock() = config.map_or_else(Answer::Failed, Answer::Given);
-        };
-
-        let spawned = thread::Builder::new().name("plugin-check".to_owned()).spawn(ask);
-        spawned.map(drop).map_err(|error| PluginError::Exhausted(format!("cannot start a thread: {error}")))
-    }
-}
-
-fn config_for(plugin: &dyn Plugin, mut start: InstanceArgs, secret: &Value) -> Result<Value, PluginError> {
-    if let Some(strategy) = find_export(plugin, start.kind, &start.name)? {
-        supply_secret(plugin, &strategy, &mut start.config, secret, &start.local)?;
-    }
-    if unless_declined(plugin.properties(&start.name, &start.config, &start.local))?.is_unauthenticated {
-        return Err(PluginError::Config(vec![ConfigError::new("", UNPROTECTED)]));
-    }
-    Ok(start.config)
-}
-
-impl Plugin for AskFirst {
-    fn is_isolated(&self) -> bool {
-        self.plugin.is_isolated()
-    }
-
-    fn describe(&self) -> Result<Vec<Export>, PluginError> {
-        self.plugin.describe()
-    }
-
-    fn validate(
-        &self,
-        kind: ExportKind,
-        name: &str,
-        config: &Value,
-        local: &LocalNode,
-    ) -> Result<Vec<ConfigError>, PluginError> {
-        self.plugin.validate(kind, name, config, local)
-    }
-
-    fn start(
-        &self,
-        start: &InstanceArgs,
-        host: Arc<dyn HostCallbacks>,
-    ) -> Result<InstanceHandle, PluginError> {
-        let mut answer = self.answer.lock();
-        match answer.clone() {
-            Answer::Failed(error) => {
-                self.ask_again(start)?;
-                *answer = Answer::Awaited(error.clone());
-                Err(error)
-            }
-            Answer::Awaited(error) => Err(error),
-            Answer::Given(config) => {
-                let mut start = start.clone();
-                start.config = config;
-                self.plugin.start(&start, host)
-            }
-        }
-    }
-}
-
-impl fmt::Debug for AskFirst {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AskFirst").field("plugin", &self.plugin).finish_non_exhaustive()
-    }
 }
