@@ -10,6 +10,7 @@ mod drop_in;
 mod faulty_strategies;
 mod frozen_abi;
 mod isolation;
+mod limits;
 mod memcheck;
 mod pins;
 mod third_parties;

@@ -8,16 +8,17 @@ use std::{
     str::FromStr,
 };
 
+use cluster_sdk::host::LogRecord;
 use serde_json::json;
 use tracing::{
-    Event, Level,
+    Event, Level, Metadata,
     field::{Field, Visit},
 };
 use tracing_subscriber::{
     Registry,
     filter::{LevelFilter, Targets},
     fmt::{
-        FmtContext, FormatEvent, FormatFields,
+        FmtContext, FormatEvent, FormatFields, MakeWriter,
         format::{DefaultFields, Writer},
         layer,
         writer::BoxMakeWriter,
@@ -26,7 +27,7 @@ use tracing_subscriber::{
     util::{SubscriberInitExt as _, TryInitError},
 };
 
-use crate::io::log_queue::LOG_QUEUE;
+use crate::io::log_queue::{LOG_QUEUE, LineWriter, Origin};
 
 /// Format of the log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -91,7 +92,26 @@ pub(crate) fn init_daemon(format: LogFormat, level: LogLevel) -> anyhow::Result<
             print_panic(info);
         }
     }));
-    Ok(install(format, level, BoxMakeWriter::new(|| &LOG_QUEUE))?)
+    Ok(install(format, level, BoxMakeWriter::new(QueueWriters))?)
+}
+
+/// Sends each line to [`LOG_QUEUE`], along with its origin.
+struct QueueWriters;
+
+impl MakeWriter<'_> for QueueWriters {
+    type Writer = LineWriter;
+
+    fn make_writer(&self) -> LineWriter {
+        LineWriter(&LOG_QUEUE, Origin::Daemon)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> LineWriter {
+        LineWriter(&LOG_QUEUE, origin(event))
+    }
+}
+
+fn origin(event: &Metadata<'_>) -> Origin {
+    if event.target() == LogRecord::TARGET { Origin::Plugin } else { Origin::Daemon }
 }
 
 fn install(format: LogFormat, level: LogLevel, writer: BoxMakeWriter) -> Result<(), TryInitError> {
@@ -146,9 +166,13 @@ impl<N: for<'a> FormatFields<'a> + 'static, F: FormatEvent<Registry, N>> FormatE
 
 /// Sends a log line to the parent process, along with the node it is about.
 pub(super) fn send_log(level: Level, text: &str, node: Option<&str>) {
+    LOG_QUEUE.push(log_message(level, text, node).as_bytes());
+}
+
+fn log_message(level: Level, text: &str, node: Option<&str>) -> String {
     let level = level.as_str().to_ascii_lowercase();
     let message = json!({ "type": "log", "level": level, "text": text.trim_end(), "node": node });
-    LOG_QUEUE.push(format!("{message}\n").as_bytes());
+    format!("{message}\n")
 }
 
 /// Forwards the log to the parent process.
@@ -163,7 +187,8 @@ impl Layer<Registry> for ParentLog {
         let (mut text, mut node) = (String::new(), NodeField::default());
         event.record(&mut node);
         if DefaultFields::new().format_fields(Writer::new(&mut text), event).is_ok() {
-            send_log(*event.metadata().level(), &text, node.0.as_deref());
+            let message = log_message(*event.metadata().level(), &text, node.0.as_deref());
+            LOG_QUEUE.push_from(origin(event.metadata()), message.as_bytes());
         }
     }
 }

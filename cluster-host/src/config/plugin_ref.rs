@@ -16,6 +16,9 @@ use libcluster_engine::{Identity, ResolvedPlugin, Surroundings};
 use super::{DiagnosticOrigin, PluginConfig, Severity};
 use crate::text::with_help;
 
+/// How much of a plugin's errors goes into its topology's reason. `check` shows them all.
+const REASON_BYTES_MAX: usize = 16 * 1024;
+
 /// A strategy or connector that a topology names.
 #[derive(Debug, PartialEq)]
 pub(crate) struct PluginRef<'a> {
@@ -134,7 +137,9 @@ impl PluginProblem {
             DiagnosticOrigin::Plugin => error.message.clone(),
             _ => format!("{}: {}", error.path, error.message),
         };
-        let reason = Reason::new(Vec::from_iter(self.errors.iter().map(describe)).join(", "));
+        let mut message = Vec::from_iter(self.errors.iter().map(describe)).join(", ");
+        message.truncate(message.floor_char_boundary(REASON_BYTES_MAX));
+        let reason = Reason::new(message);
         match self.errors.iter().find_map(|error| error.help.as_deref()) {
             Some(help) => reason.with_help(help),
             None => reason,

@@ -14,6 +14,8 @@ use parking_lot::{Condvar, Mutex};
 
 /// Room for about 30,000 lines, so that a reader that is merely slow misses nothing when a large cluster forms.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
+/// The room for plugins' lines comes on top of that, so that they never displace the daemon's own.
+const PLUGIN_BYTES_MAX: usize = 1 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for room in a non-blocking pipe.
 const FULL_PIPE_PAUSE: Duration = Duration::from_millis(10);
@@ -27,18 +29,31 @@ pub(crate) struct LogQueue {
     changed: Condvar,
 }
 
+/// Who has logged a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Daemon,
+    Plugin,
+}
+
+/// Adds one origin's lines to a queue. Each write must be one whole line, as those of `tracing-subscriber` are.
+#[derive(Debug)]
+pub(crate) struct LineWriter(pub(crate) &'static LogQueue, pub(crate) Origin);
+
 #[derive(Debug)]
 struct State {
-    lines: VecDeque<Vec<u8>>,
+    lines: VecDeque<(Origin, Vec<u8>)>,
     /// The size of these lines, and of the one that is being written.
     bytes: usize,
+    /// The plugins' part of that.
+    plugin_bytes: usize,
     dropped: u64,
 }
 
 impl LogQueue {
     const fn new() -> Self {
         Self {
-            state: Mutex::new(State { lines: VecDeque::new(), bytes: 0, dropped: 0 }),
+            state: Mutex::new(State { lines: VecDeque::new(), bytes: 0, plugin_bytes: 0, dropped: 0 }),
             changed: Condvar::new(),
         }
     }
@@ -53,7 +68,7 @@ impl LogQueue {
         loop {
             let mut state = self.state.lock();
             self.changed.wait_while(&mut state, |state| state.lines.is_empty());
-            let line = state.lines.pop_front().unwrap_or_default();
+            let Some((origin, line)) = state.lines.pop_front() else { continue };
             let (has_caught_up, dropped) = (state.lines.is_empty(), state.dropped);
             drop(state);
 
@@ -64,20 +79,38 @@ impl LogQueue {
                 reported = dropped;
             }
 
-            self.state.lock().bytes -= line.len();
+            let mut state = self.state.lock();
+            state.bytes -= line.len();
+            if origin == Origin::Plugin {
+                state.plugin_bytes -= line.len();
+            }
+            drop(state);
             self.changed.notify_all();
         }
     }
 
-    /// Adds a line, or drops it if the queue is full. Never blocks.
+    /// Adds one of the daemon's own lines, or drops it if the queue is full. Never blocks.
     pub(crate) fn push(&self, line: &[u8]) {
+        self.push_from(Origin::Daemon, line);
+    }
+
+    /// Like [`Self::push`], for a line of either origin.
+    pub(crate) fn push_from(&self, origin: Origin, line: &[u8]) {
         let mut state = self.state.lock();
-        if state.bytes >= QUEUE_BYTES_MAX {
+        let is_full = match origin {
+            Origin::Daemon => state.bytes - state.plugin_bytes >= QUEUE_BYTES_MAX,
+            Origin::Plugin => state.plugin_bytes >= PLUGIN_BYTES_MAX,
+        };
+        if is_full {
             state.dropped += 1;
             return;
         }
+
         state.bytes += line.len();
-        state.lines.push_back(line.to_vec());
+        if origin == Origin::Plugin {
+            state.plugin_bytes += line.len();
+        }
+        state.lines.push_back((origin, line.to_vec()));
         // Otherwise, the thread would wake up only to wait for the lock.
         drop(state);
         self.changed.notify_all();
@@ -110,10 +143,9 @@ fn write_patiently(output: &mut impl Write, mut line: &[u8]) {
     }
 }
 
-/// Each write must be one whole line, as those of `tracing-subscriber` are.
-impl Write for &LogQueue {
+impl Write for LineWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.push(line);
+        self.0.push_from(self.1, line);
         Ok(line.len())
     }
 
@@ -135,6 +167,22 @@ mod tests {
             rustix::io::ioctl_fionbio(&writer, is_nonblocking).unwrap();
             stall_and_read(reader, writer);
         }
+    }
+
+    #[test]
+    fn the_lines_of_plugins_never_take_the_room_of_the_daemons_own() {
+        let queue = LogQueue::new();
+        let line = [b'x'; 1024];
+        for _ in 0..10_000 {
+            queue.push_from(Origin::Plugin, &line);
+        }
+        let dropped = queue.dropped();
+        assert_eq!(dropped, 10_000 - 1024);
+
+        for _ in 0..4 * 1024 {
+            queue.push(&line);
+        }
+        assert_eq!(queue.dropped(), dropped);
     }
 
     fn stall_and_read(reader: io::PipeReader, writer: io::PipeWriter) {

@@ -10,6 +10,7 @@
 
 mod active;
 mod apply;
+mod backlog;
 mod callbacks;
 mod checks;
 mod commands;
@@ -22,6 +23,7 @@ mod local_node;
 mod mailbox;
 mod operations;
 mod output;
+mod pacer;
 mod plugins;
 mod shutdown;
 mod spec;
@@ -287,6 +289,7 @@ impl Controller {
             return;
         }
 
+        self.handle_paced(now);
         self.membership.handle_timeout(now);
         self.remove_due(now);
         for (instance, _) in self.stopping.extract_if(.., |(_, until)| *until <= now.instant) {
@@ -302,7 +305,8 @@ impl Controller {
     fn next_due(&self) -> Option<Instant> {
         let starts = self.instances.values().filter_map(SupervisedInstance::due);
         let stopping = self.stopping.iter().map(|(_, until)| *until);
-        let own = starts.chain(stopping).chain(self.active.next_due());
+        let paced = self.instances.values().filter_map(|instance| instance.pacer.due());
+        let own = starts.chain(stopping).chain(paced).chain(self.active.next_due());
         own.chain(self.membership.poll_timeout()).min()
     }
 

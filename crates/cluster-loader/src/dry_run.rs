@@ -10,7 +10,10 @@ use std::{
 
 use cluster_sdk::{
     Check, DiagnosisContext, ExportKind, LocalNode, ReportError, StopReason,
-    host::{Exit, ExitKind, Export, HostCallbacks, InstanceArgs, InstanceStatus, LogRecord, PluginError},
+    host::{
+        CallLimits, Exit, ExitKind, Export, HostCallbacks, InstanceArgs, InstanceStatus, LogRecord,
+        PluginError,
+    },
 };
 use cluster_types::{Completeness, Health, Node, NodeList, NodeName, Reason, Report};
 use serde_json::Value;
@@ -24,7 +27,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// A partial result is final once no new node has appeared for this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// The most nodes that a result may have. This is the default of `members_max`.
-const NODES_MAX: usize = 100_000;
+pub(crate) const NODES_MAX: usize = 100_000;
 
 /// A strategy or connector to run on its own.
 #[derive(Debug)]
@@ -240,6 +243,10 @@ impl Recorder {
 }
 
 impl HostCallbacks for Recorder {
+    fn limits(&self) -> Option<CallLimits> {
+        Some(CallLimits::for_members(NODES_MAX))
+    }
+
     fn log(&self, record: &LogRecord<'_>) {
         record.emit(&self.label);
     }

@@ -12,7 +12,7 @@
 //! message (see `message.rs`), so neither the plugin nor the controller notices a difference. Each instance
 //! gets its own process, and so does each standalone request, such as validating a config.
 //!
-//! A *session* is the daemon's task for one process: see `RunningProcess` in `session.rs`.
+//! A *session* is the daemon's thread for one process: see `RunningProcess` in `session.rs`.
 //!
 //! **This isolates faults and is not a security boundary**: see `docs/plugins/plugins.md`.
 

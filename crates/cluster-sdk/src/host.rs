@@ -4,7 +4,7 @@
 pub(crate) mod loading;
 
 pub use cluster_types::plugin::{
-    ConnectionChange, Exit, ExitKind, Export, Findings, HostCallbacks, Instance, InstanceArgs,
+    CallLimits, ConnectionChange, Exit, ExitKind, Export, Findings, HostCallbacks, Instance, InstanceArgs,
     InstanceHandle, InstanceStatus, Linked, LoadError, LogRecord, NotRunning, OperationOutcome, Plugin,
     PluginError, PluginHandle, Strategies,
 };

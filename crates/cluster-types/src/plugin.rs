@@ -8,6 +8,7 @@ mod events;
 mod export;
 mod findings;
 mod handle;
+mod limits;
 mod logging;
 mod strategies;
 
@@ -19,6 +20,7 @@ pub use self::{
     export::{Export, InstanceArgs},
     findings::Findings,
     handle::{Instance, InstanceHandle, Linked, Plugin, PluginHandle},
+    limits::CallLimits,
     logging::LogRecord,
     strategies::Strategies,
 };

@@ -8,7 +8,8 @@ pub enum ReportError {
     /// waiting, while `TestHost` compares each report with `members_max`.
     #[error("report has more nodes than members_max allows")]
     TooMany,
-    /// The encoded nodes exceed 1 GiB, or the part's name exceeds 1 KiB.
+    /// The encoded nodes exceed the host's limit, which is at least 32 MiB and grows with `members_max`, or the part's
+    /// name exceeds 1 KiB.
     #[error("report has too many bytes")]
     TooLarge,
     /// The records are cut off, or one of the removed or silent nodes is larger than 16 KiB.
@@ -20,4 +21,8 @@ pub enum ReportError {
     /// The daemon panicked, or returned a code that this version of the SDK doesn't know.
     #[error("cluster-host failed to process the report")]
     HostFailed,
+    /// The daemon is still busy with earlier reports. Plugins see this as [`ReportError::TooMany`].
+    #[error("cluster-host is still busy with earlier reports")]
+    #[doc(hidden)]
+    Busy,
 }

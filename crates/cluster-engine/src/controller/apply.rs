@@ -74,6 +74,11 @@ impl Controller {
         for name in previous.topologies.keys().filter(|name| !desired.topologies.contains_key(*name)) {
             self.remove_topology(name, added.clone(), now);
         }
+        for instance in self.instances.values_mut() {
+            let topologies = instance.spec.topologies.iter().filter_map(|name| desired.topologies.get(name));
+            instance
+                .set_members_max(topologies.map(|it| it.members_max.get()).fold(0, usize::saturating_add));
+        }
         self.outputs.push_back(Output::SaveSources(desired.sources()));
         self.publish_fitness();
 

@@ -1,8 +1,11 @@
 //! Receives the calls that a running plugin instance makes from its own threads.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use cluster_core::{
@@ -10,20 +13,26 @@ use cluster_core::{
     membership::{ConnectorInput, OperationId, Outcome},
 };
 use cluster_types::{
-    LocalReport, ReportError,
-    plugin::{ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome},
+    LocalReport, NodeList, ReportError,
+    plugin::{
+        CallLimits, ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord,
+        OperationOutcome,
+    },
 };
 use parking_lot::Mutex;
 
 use super::{
+    backlog::Backlog,
     context::Context,
     mailbox::{InstanceEvent, Mailbox},
     spec::{InstanceId, InstanceSpec},
 };
 use crate::{restart::ExitReason, status::SharedStatus};
 
-/// The callbacks for one start of an instance. They queue events in the controller's mailbox, and never
-/// block.
+/// Roughly what a node or a name takes in the controller, besides its own bytes.
+const NODE_BYTES: usize = 128;
+
+/// The callbacks for one start of an instance. They queue events in the controller's mailbox.
 #[derive(Debug)]
 pub(crate) struct InstanceCallbacks {
     id: InstanceId,
@@ -31,7 +40,10 @@ pub(crate) struct InstanceCallbacks {
     start: u64,
     label: String,
     topologies: Mutex<Vec<TopologyName>>,
+    /// The sum of those topologies' `members_max`.
+    members_max: AtomicUsize,
     mailbox: Arc<Mailbox>,
+    backlog: Arc<Backlog>,
     status: Arc<SharedStatus>,
     /// The `List` operation that the next list of connections answers, or 0 if there is none.
     list_operation: AtomicU64,
@@ -40,13 +52,15 @@ pub(crate) struct InstanceCallbacks {
 }
 
 impl InstanceCallbacks {
-    pub(crate) fn new(spec: &InstanceSpec, start: u64, ctx: &Context) -> Self {
+    pub(crate) fn new(spec: &InstanceSpec, members_max: usize, start: u64, ctx: &Context) -> Self {
         Self {
             id: spec.id.clone(),
             start,
             label: spec.label(),
             topologies: Mutex::new(spec.topologies.clone()),
+            members_max: AtomicUsize::new(members_max),
             mailbox: Arc::clone(&ctx.mailbox),
+            backlog: Arc::default(),
             status: Arc::clone(&ctx.status),
             list_operation: AtomicU64::new(0),
             is_denied: AtomicBool::new(false),
@@ -63,12 +77,37 @@ impl InstanceCallbacks {
         topologies.clone_into(&mut self.topologies.lock());
     }
 
+    pub(crate) fn set_members_max(&self, members_max: usize) {
+        self.members_max.store(members_max, Ordering::Relaxed);
+    }
+
+    fn call_limits(&self) -> CallLimits {
+        CallLimits::for_members(self.members_max.load(Ordering::Relaxed))
+    }
+
     fn push(&self, event: InstanceEvent) {
-        self.mailbox.push(self.start, event);
+        self.mailbox.push(self.start, event, self.backlog.add(0));
+    }
+
+    /// Adds a change of connections, unless the controller has stalled. The next list of connections makes up for it,
+    /// whereas nothing would repeat an exit or a completed operation.
+    fn push_or_drop(&self, input: ConnectorInput, bytes: usize) {
+        match self.backlog.try_add(bytes, self.call_limits().list_bytes_max) {
+            Some(share) => self.mailbox.push(self.start, InstanceEvent::Connector(input), share),
+            None => self.mailbox.count_dropped(),
+        }
     }
 }
 
 impl HostCallbacks for InstanceCallbacks {
+    fn limits(&self) -> Option<CallLimits> {
+        Some(self.call_limits())
+    }
+
+    fn catch_up(&self, within: Duration) -> bool {
+        self.backlog.wait(within)
+    }
+
     fn log(&self, record: &LogRecord<'_>) {
         record.emit(&self.label);
     }
@@ -78,7 +117,17 @@ impl HostCallbacks for InstanceCallbacks {
         let InstanceId::Strategy(topology) = &self.id else {
             return Err(ReportError::HostFailed);
         };
-        self.mailbox.report(topology, self.start, report)
+        let size = |nodes: &NodeList| nodes.as_bytes().len() + nodes.len() * NODE_BYTES;
+        let bytes = match &report {
+            Report::Reset(view) => size(&view.nodes),
+            Report::Apply(changes) => {
+                size(&changes.upserts) + size(&changes.removals) + size(&changes.silent)
+            }
+        };
+        let share =
+            self.backlog.try_add(bytes, self.call_limits().list_bytes_max).ok_or(ReportError::Busy)?;
+        self.mailbox.report(topology, self.start, report, share);
+        Ok(())
     }
 
     fn status(&self, status: InstanceStatus) {
@@ -114,15 +163,16 @@ impl HostCallbacks for InstanceCallbacks {
         } else {
             Err(reason.unwrap_or_else(|| "the connector reported the loss without a reason".into()))
         };
-        self.push(InstanceEvent::Connector(ConnectorInput::Changed { generation, node, state }));
+        self.push_or_drop(ConnectorInput::Changed { generation, node, state }, 0);
     }
 
     fn connections(&self, generation: u64, nodes: Vec<NodeName>) {
         // The list carries no operation ID of its own, so pair it with the request, if there was one.
         let operation = self.list_operation.swap(0, Ordering::SeqCst);
         let operation = (operation != 0).then_some(OperationId(operation));
+        let bytes = nodes.iter().map(|name| name.as_str().len() + NODE_BYTES).sum();
         let nodes = nodes.into_iter().collect();
-        self.push(InstanceEvent::Connector(ConnectorInput::Listed { generation, operation, nodes }));
+        self.push_or_drop(ConnectorInput::Listed { generation, operation, nodes }, bytes);
     }
 
     fn availability(&self, available: Result<(), Reason>) {
@@ -164,6 +214,8 @@ mod tests {
             start: 1,
             label: String::new(),
             topologies: Mutex::default(),
+            members_max: AtomicUsize::new(1_000),
+            backlog: Arc::default(),
             mailbox: Arc::new(Mailbox::new(std::task::Waker::noop().clone())),
             status: Arc::default(),
             list_operation: AtomicU64::new(0),

@@ -15,7 +15,7 @@ use cluster_types::{
 };
 use tracing::{level_filters::LevelFilter, warn};
 
-use super::{callbacks::InstanceCallbacks, context::Context, spec::InstanceSpec};
+use super::{callbacks::InstanceCallbacks, context::Context, pacer::Pacer, spec::InstanceSpec};
 use crate::{
     desired::ResolvedPlugin,
     fitness::Fitness,
@@ -31,6 +31,9 @@ pub(crate) struct SupervisedInstance {
     pub(crate) spec: InstanceSpec,
     pub(crate) restarts: RestartTracker,
     pub(crate) fitness: Fitness,
+    pub(super) pacer: Pacer,
+    /// The sum of its topologies' `members_max`, which its limits grow with.
+    members_max: usize,
     state: InstanceState,
     /// The serial number of the current start.
     start: u64,
@@ -60,6 +63,8 @@ impl SupervisedInstance {
             spec,
             restarts,
             fitness: Fitness::Unknown,
+            pacer: Pacer::new(now),
+            members_max: 0,
             state: InstanceState::Waiting { due: now },
             start: 0,
             ending: Vec::new(),
@@ -110,8 +115,9 @@ impl SupervisedInstance {
         self.replace_state(InstanceState::Waiting { due: now });
         self.start = start;
         self.restarts.started(now);
+        self.pacer = Pacer::new(now);
 
-        let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.start, ctx));
+        let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.members_max, self.start, ctx));
         let ResolvedPlugin { kind, name, config, handle, .. } = &self.spec.plugin;
         let mut args = InstanceArgs::new(*kind, name, config.clone(), &self.spec.label());
         args.local = ctx.local_node.local().clone();
@@ -160,6 +166,7 @@ impl SupervisedInstance {
         self.spec = spec;
         self.restarts = RestartTracker::new(policy, now);
         self.fitness = Fitness::Unknown;
+        self.pacer = Pacer::new(now);
 
         self.state = match std::mem::replace(&mut self.state, InstanceState::Waiting { due: now }) {
             InstanceState::Running { plugin, .. } => {
@@ -181,6 +188,14 @@ impl SupervisedInstance {
         topologies.clone_into(&mut self.spec.topologies);
         if let InstanceState::Running { callbacks, .. } = &self.state {
             callbacks.set_topologies(topologies);
+        }
+    }
+
+    /// Changes the instance's limits, without a restart.
+    pub(crate) fn set_members_max(&mut self, members_max: usize) {
+        self.members_max = members_max;
+        if let Some((_, callbacks)) = self.running() {
+            callbacks.set_members_max(members_max);
         }
     }
 

@@ -1,23 +1,17 @@
 //! The queue of plugin events waiting for the controller.
 //!
-//! Plugins call in from their own threads, and never block. A strategy's reports stay in order, and none is
+//! Plugins call in from their own threads, and each has a [backlog](super::backlog) that limits what it adds. A strategy's reports stay in order, and none is
 //! dropped in favor of a later one. Even a complete list can't replace an earlier report, because it only
 //! shows that a node is missing, and not that it has left.
 
 use std::{collections::BTreeMap, task::Waker};
 
 use cluster_core::{Completeness, Health, Report, TopologyName, membership::ConnectorInput};
-use cluster_types::{LocalReport, ReportError, plugin::InstanceStatus};
+use cluster_types::{LocalReport, plugin::InstanceStatus};
 use parking_lot::Mutex;
 
-use super::spec::InstanceId;
+use super::{backlog::Share, spec::InstanceId};
 use crate::{fitness::Sign, restart::ExitReason};
-
-/// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
-/// only one.
-pub(crate) const PENDING_NODES_MAX: usize = 200_000;
-/// How many other events may wait. Beyond that, connection changes and lists of connections are dropped.
-pub(crate) const PENDING_EVENTS_MAX: usize = 200_000;
 
 /// An event from an instance. Node reports have their own queue.
 #[derive(Debug)]
@@ -63,6 +57,8 @@ pub(crate) struct Drained {
     pub(crate) events: Vec<(u64, InstanceEvent)>,
     /// How many connection changes were dropped.
     pub(crate) dropped: u64,
+    /// Keep these until everything has been handled, since it takes memory for that long.
+    pub(crate) shares: Vec<Share>,
 }
 
 /// The reports from one start of a strategy.
@@ -70,7 +66,6 @@ pub(crate) struct Drained {
 pub(crate) struct PendingReports {
     pub(crate) start: u64,
     pub(crate) reports: Vec<Report>,
-    nodes: usize,
 }
 
 impl PendingReports {
@@ -91,58 +86,38 @@ impl Mailbox {
         Self { queue: Mutex::default(), waker }
     }
 
-    /// Adds a report, unless too many are waiting already.
-    pub(crate) fn report(
-        &self,
-        topology: &TopologyName,
-        start: u64,
-        report: Report,
-    ) -> Result<(), ReportError> {
+    /// Adds a report.
+    pub(crate) fn report(&self, topology: &TopologyName, start: u64, report: Report, share: Share) {
         let mut queue = self.queue.lock();
-        let new = || PendingReports { start, reports: Vec::new(), nodes: 0 };
+        let new = || PendingReports { start, reports: Vec::new() };
         let pending = queue.reports.entry(topology.clone()).or_insert_with(new);
 
         // Only the latest start counts, and an instance that is being replaced can still report.
         if pending.start > start {
-            return Ok(());
+            return;
         }
         if pending.start < start {
             *pending = new();
         }
 
-        let nodes = match &report {
-            Report::Reset(view) => view.nodes.len(),
-            Report::Apply(changes) => changes.upserts.len() + changes.removals.len() + changes.silent.len(),
-        };
-        let nodes = pending.nodes.saturating_add(nodes);
-        if nodes > PENDING_NODES_MAX && !pending.reports.is_empty() {
-            return Err(ReportError::TooMany);
-        }
-
-        pending.nodes = nodes;
         pending.reports.push(report);
+        queue.shares.push(share);
         drop(queue);
         self.waker.wake_by_ref();
-        Ok(())
     }
 
     /// Adds an event.
-    pub(crate) fn push(&self, start: u64, event: InstanceEvent) {
+    pub(crate) fn push(&self, start: u64, event: InstanceEvent, share: Share) {
         let mut queue = self.queue.lock();
-
-        // The next list of connections makes up for these. Nothing would repeat an exit or a completed
-        // operation.
-        let can_be_dropped = matches!(
-            event,
-            InstanceEvent::Connector(ConnectorInput::Changed { .. } | ConnectorInput::Listed { .. })
-        );
-        if can_be_dropped && queue.events.len() >= PENDING_EVENTS_MAX {
-            queue.dropped += 1;
-        } else {
-            queue.events.push((start, event));
-        }
+        queue.events.push((start, event));
+        queue.shares.push(share);
         drop(queue);
         self.waker.wake_by_ref();
+    }
+
+    /// Counts a change of connections for which there was no room.
+    pub(crate) fn count_dropped(&self) {
+        self.queue.lock().dropped += 1;
     }
 
     /// Takes everything that's waiting.
@@ -156,6 +131,11 @@ mod tests {
     use cluster_core::{Changes, Node, View};
 
     use super::*;
+    use crate::controller::backlog::Backlog;
+
+    fn share() -> Share {
+        std::sync::Arc::<Backlog>::default().add(0)
+    }
 
     fn view(names: &[&str]) -> Report {
         Report::Reset(View::complete(names.iter().map(|name| Node::try_new(name).unwrap())))
@@ -173,14 +153,14 @@ mod tests {
         let left = Changes::default().with_removals([Node::try_new("a@h").unwrap()]);
         let reports = [view(&["a@h", "b@h"]), Report::Apply(left), view(&["b@h"])];
         for report in &reports {
-            mailbox.report(&topology, 1, report.clone()).unwrap();
+            mailbox.report(&topology, 1, report.clone(), share());
         }
         assert_eq!(drained(&mailbox), reports);
     }
 
     #[test]
     fn only_a_real_answer_shows_that_a_strategy_works() {
-        let sign = |report| PendingReports { start: 1, reports: vec![report], nodes: 0 }.sign();
+        let sign = |report| PendingReports { start: 1, reports: vec![report] }.sign();
         assert_eq!(sign(Report::Reset(View::partial([]))), Sign::Life);
         assert_eq!(sign(view(&[])), Sign::Work);
     }
@@ -199,20 +179,8 @@ mod tests {
     fn a_later_start_replaces_an_earlier_one() {
         let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
         for (start, name) in [(1, "a@h"), (2, "b@h"), (1, "c@h")] {
-            mailbox.report(&topology, start, view(&[name])).unwrap();
+            mailbox.report(&topology, start, view(&[name]), share());
         }
         assert_eq!(drained(&mailbox), [view(&["b@h"])]);
-    }
-
-    /// The first waiting report may have any size. Further reports have to fit into the limit.
-    #[test]
-    fn refuses_reports_beyond_the_limit() {
-        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
-        let names: Vec<String> = (0..=PENDING_NODES_MAX).map(|number| format!("n{number}@h")).collect();
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        mailbox.report(&topology, 1, view(&names)).unwrap();
-        mailbox.report(&topology, 1, view(&["a@h"])).unwrap_err();
-        assert_eq!(drained(&mailbox).len(), 1);
-        mailbox.report(&topology, 1, view(&["a@h"])).unwrap();
     }
 }

@@ -78,7 +78,9 @@ impl Controller {
                 Some(instance) if has_exited && is_stopping => instance.detach(),
                 Some(instance) if instance.is_current(start) => {
                     let id = instance.spec.id.clone();
-                    self.on_instance_event(&id, event, now);
+                    for event in instance.pacer.handle(event, now.instant) {
+                        self.on_instance_event(&id, event, now);
+                    }
                 }
                 // An instance that is being replaced has exited, so its successor can start early.
                 Some(instance) if has_exited => instance.on_replaced_exit(now.instant),
@@ -89,6 +91,8 @@ impl Controller {
             }
         }
 
+        drop(drained.shares);
+
         // One of these reports may be what a pending removal was waiting for.
         self.remove_due(now);
         if drained.dropped > 0 {
@@ -96,6 +100,17 @@ impl Controller {
                 dropped = drained.dropped,
                 "connectors report too many connection changes; some were dropped"
             );
+        }
+    }
+
+    /// Handles the events that came too fast, and whose turn has come.
+    pub(super) fn handle_paced(&mut self, now: Now) {
+        let mut due = Vec::new();
+        for (id, instance) in &mut self.instances {
+            due.extend(instance.pacer.take_due(now.instant).into_iter().map(|event| (id.clone(), event)));
+        }
+        for (id, event) in due {
+            self.on_instance_event(&id, event, now);
         }
     }
 

@@ -6,12 +6,14 @@ use cluster_sdk::{
     ExportKind, Operation, Report, ReportError, StopReason,
     abi::table::Code,
     host::{
-        Call, CallDecoder, Exit, ExitKind, HostCallbacks, InstanceArgs, InstanceStatus, LoadedPlugin,
-        LogRecord, OperationOutcome, PluginError, RawHostCalls, RunningInstance,
+        Call, CallDecoder, CallLimits, Exit, ExitKind, HostCallbacks, InstanceArgs, InstanceStatus,
+        LoadedPlugin, LogRecord, OperationOutcome, PluginError, RawHostCalls, RunningInstance,
     },
 };
 use cluster_types::Health;
 use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::dry_run::NODES_MAX;
 
 /// How long to wait for the first result. This matches the default of `cluster-host discover`.
 const START_WITHIN: Duration = Duration::from_secs(10);
@@ -190,6 +192,10 @@ impl Record {
 }
 
 impl HostCallbacks for Record {
+    fn limits(&self) -> Option<CallLimits> {
+        Some(CallLimits::for_members(NODES_MAX))
+    }
+
     fn log(&self, _: &LogRecord<'_>) {}
 
     fn report(&self, report: Report) -> Result<(), ReportError> {

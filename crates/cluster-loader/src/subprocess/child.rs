@@ -201,6 +201,7 @@ impl PluginProcess {
                 }
             }
             ToPlugin::Committed(result) => self.host.on_committed(result),
+            ToPlugin::Refused(code) => self.host.on_refused(code),
         }
     }
 

@@ -4,14 +4,14 @@ use std::{
     io::{BufWriter, Write as _},
     os::unix::net::UnixStream,
     sync::{
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
         mpsc,
     },
 };
 
 use cluster_sdk::{
-    abi::table::{CHUNK_BYTES_MAX, Code, LOCAL_BYTES_MAX},
-    host::{Call, PluginError, RawHostCalls, ReasonBytes, encode_error},
+    abi::table::{CHUNK_BYTES_MAX, Code},
+    host::{Call, PluginError, RawHostCalls, encode_error},
 };
 use parking_lot::Mutex;
 
@@ -20,8 +20,8 @@ use super::{
     message::ToHost,
 };
 
-/// Longer strings are cut off.
-const STRING_BYTES_MAX: usize = 64 * 1024;
+/// The longest response, which leaves room in its frame.
+const RESPONSE_BYTES_MAX: usize = TO_HOST_BYTES_MAX / 2;
 /// How much of a report is buffered before it's written.
 const BUFFERED_BYTES_MAX: usize = 32 * 1024;
 
@@ -32,6 +32,9 @@ pub(super) struct HostProxy {
     /// The daemon's verdicts on reports. They aren't numbered, so the lock is held for a whole commit.
     commits: Mutex<mpsc::Receiver<Code>>,
     commit_results: mpsc::Sender<Code>,
+    /// The code with which the daemon has refused the list that is being sent, or else `OK`. It only lets the plugin
+    /// stop early. The daemon has the last word, at the commit.
+    refusal: AtomicU32,
     has_exited: AtomicBool,
 }
 
@@ -42,19 +45,18 @@ impl HostProxy {
             socket: Mutex::new(BufWriter::with_capacity(BUFFERED_BYTES_MAX, socket)),
             commits: Mutex::new(commits),
             commit_results,
+            refusal: AtomicU32::new(Code::OK.0),
             has_exited: AtomicBool::new(false),
         }
     }
 
     /// Sends the response to a request.
     pub(super) fn respond(&self, result: Result<Vec<u8>, PluginError>) {
-        let (code, body) = match result {
-            Ok(body) if body.len() > TO_HOST_BYTES_MAX / 2 => {
-                (Code::TOO_LARGE, format!("the response has {} bytes", body.len()).into_bytes())
-            }
-            Ok(body) => (Code::OK, body),
-            Err(error) => encode_error(&error),
-        };
+        let (mut code, mut body) = result.map_or_else(|error| encode_error(&error), |body| (Code::OK, body));
+        if body.len() > RESPONSE_BYTES_MAX {
+            let message = format!("the plugin's answer has more than {} KiB", RESPONSE_BYTES_MAX / 1024);
+            (code, body) = (Code::EXHAUSTED, message.into_bytes());
+        }
         self.send(&ToHost::Response { code, body: &body });
     }
 
@@ -62,6 +64,10 @@ impl HostProxy {
     pub(super) fn on_committed(&self, result: Code) {
         // This can't fail, because the receiver is a field of `self`.
         self.commit_results.send(result).unwrap_or_default();
+    }
+
+    pub(super) fn on_refused(&self, code: Code) {
+        self.refusal.store(code.0, Ordering::Relaxed);
     }
 
     fn commit(&self) -> Code {
@@ -94,53 +100,25 @@ impl HostProxy {
 
 impl RawHostCalls for HostProxy {
     fn call(&self, call: Call<'_>) -> Code {
+        let mut code = Code::OK;
         match call {
-            // The daemon kills a process that sends an oversized frame, so stop such calls here.
-            Call::ReportChunk { records, .. } | Call::ConnectionsChunk { records }
-                if records.len() > CHUNK_BYTES_MAX =>
-            {
-                return Code::TOO_LARGE;
+            Call::ReportBegin { .. } | Call::ConnectionsBegin { .. } => self.on_refused(Code::OK),
+            Call::ReportChunk { records, .. } | Call::ConnectionsChunk { records } => {
+                let is_too_large = records.len() > CHUNK_BYTES_MAX;
+                code =
+                    if is_too_large { Code::TOO_LARGE } else { Code(self.refusal.load(Ordering::Relaxed)) };
             }
-            // The ABI's `local` returns no code, and is documented to ignore an oversized report.
-            Call::Local { node } if node.len() > LOCAL_BYTES_MAX => return Code::OK,
             Call::ReportCommit => return self.commit(),
             Call::Exited { .. } => self.has_exited.store(true, Ordering::Release),
             _ => {}
         }
-        self.send(&ToHost::Call(truncated(call)));
-        Code::OK
+
+        // Even a call that is sure to be refused goes out, or the daemon would take the rest of a list for all of it.
+        self.send(&ToHost::Call(call.truncated()));
+        code
     }
 
     fn has_exited(&self) -> bool {
         self.has_exited.load(Ordering::Acquire)
     }
-}
-
-/// Shortens a call's strings, so that it fits in a message.
-fn truncated(mut call: Call<'_>) -> Call<'_> {
-    match &mut call {
-        Call::Log { target, message, .. } => {
-            truncate(target);
-            truncate(message);
-        }
-        // Truncated counters are no longer valid JSON, so the daemon ignores them.
-        Call::Status { reason, counters: other, .. } | Call::Connection { reason, node: other, .. } => {
-            truncate_reason(reason);
-            truncate(other);
-        }
-        Call::Completed { reason, .. } | Call::Availability { reason, .. } | Call::Exited { reason, .. } => {
-            truncate_reason(reason);
-        }
-        _ => {}
-    }
-    call
-}
-
-fn truncate_reason(reason: &mut ReasonBytes<'_>) {
-    truncate(&mut reason.message);
-    truncate(&mut reason.help);
-}
-
-fn truncate(string: &mut &[u8]) {
-    *string = string.get(..STRING_BYTES_MAX).unwrap_or(string);
 }

@@ -1,17 +1,23 @@
 //! The daemon's handle to a strategy or connector that runs in a separate process.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::Duration,
+};
 
 use cluster_sdk::{
-    LocalNode, Operation, StopReason,
-    abi::table::{OperationCode, StopCode},
-    host::{CallDecoder, NotRunning, RawHostCalls as _},
+    LocalNode, Operation, Reason, StopReason,
+    abi::table::{ExitCode, OperationCode, StopCode},
+    host::{CallDecoder, NotRunning, RawHostCalls as _, ReasonBytes},
 };
-use tokio::{sync::mpsc, task::JoinHandle};
+use tokio::{runtime, sync::mpsc};
 
 use super::{
     frame::to_frame,
     message::{ToPlugin, to_json},
+    not_started,
     session::{ProcessMessage, RunningProcess},
 };
 use crate::{Instance, InstanceHandle};
@@ -28,10 +34,32 @@ pub(super) struct ProcessInstance {
 }
 
 impl ProcessInstance {
-    /// Runs the session on the current tokio runtime.
-    pub(super) fn new(session: RunningProcess, receiver: Arc<CallDecoder>) -> Self {
+    /// Starts the process with `spawn`, and runs its session on a thread of its own.
+    ///
+    /// The process's calls then arrive as those of a plugin in this process do: on a thread that can be made to wait,
+    /// and whose work holds up nobody else.
+    pub(super) fn start(
+        name: &str,
+        receiver: Arc<CallDecoder>,
+        spawn: impl FnOnce() -> io::Result<RunningProcess> + Send + 'static,
+    ) -> io::Result<Self> {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
-        Self { messages: sender, receiver, session: tokio::spawn(session.run(messages)) }
+        let decoder = Arc::clone(&receiver);
+        let run = move || {
+            let ended = runtime::Builder::new_current_thread().enable_all().build().and_then(|runtime| {
+                runtime.block_on(async {
+                    spawn()?.run(messages).await;
+                    Ok(())
+                })
+            });
+            if let Err(error) = ended {
+                let reason = Reason::new(not_started(error).to_string());
+                decoder.broke_down(ExitCode::FAILED, ReasonBytes::from(&reason));
+            }
+        };
+
+        let session = thread::Builder::new().name(name.to_owned()).spawn(run)?;
+        Ok(Self { messages: sender, receiver, session })
     }
 
     /// Sends a message. This only fails if the process has exited, or is about to be killed.

@@ -134,16 +134,16 @@ impl Launcher {
         let (mut command, socket) = self.command(&start.topology)?;
         let (output, written) = io::pipe()?;
         command.stdout(written.try_clone()?).stderr(written);
-        let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
-
         socket.set_nonblocking(true)?;
-        let socket = tokio::net::UnixStream::from_std(socket)?;
 
         let receiver = Arc::new(CallDecoder::new(host));
         let hang_after = self.process.hang_after.get();
         let dispatcher = Dispatcher::new(Arc::clone(&receiver), hang_after);
-        let session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
-        let instance = ProcessInstance::new(session, receiver);
+        let instance = ProcessInstance::start(&start.topology, receiver, move || {
+            let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
+            let socket = tokio::net::UnixStream::from_std(socket)?;
+            RunningProcess::new(process, socket, output.into(), dispatcher)
+        })?;
 
         let keep_alive = KEEP_ALIVE_INTERVAL_MAX.min(hang_after / KEEP_ALIVES);
         let request = Request::Start(Box::new(StartRequest::new(start, keep_alive)));

@@ -42,6 +42,8 @@ pub(super) enum ToPlugin<'a> {
     Cancel { op: u64 },
     /// The result of [`Call::ReportCommit`].
     Committed(Code),
+    /// The list that is being sent has been refused.
+    Refused(Code),
 }
 
 /// Tells a process which plugin to load, and what its limits are.

@@ -4,7 +4,7 @@ use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
-    abi::table::{Code, ExitCode, LevelCode},
+    abi::table::{Code, ExitCode},
     host::{Call, CallDecoder, RawHostCalls as _, ReasonBytes, decode_error},
 };
 use tokio::{
@@ -204,7 +204,7 @@ impl RunningProcess {
         match pipe.try_read(&mut buffer) {
             Ok(read @ 1..) => {
                 let bytes = buffer.get(..read).unwrap_or_default();
-                self.output_lines.push(bytes, Instant::now(), &mut |line| self.dispatcher.log(line));
+                self.output_lines.push(bytes, &mut |line| self.dispatcher.receiver.printed(line));
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Ok(_) | Err(_) => self.output = None,
@@ -221,7 +221,7 @@ impl RunningProcess {
         for _read in 0..LAST_OUTPUT_READS_MAX {
             self.read_output();
         }
-        self.output_lines.finish(Instant::now(), &mut |line| self.dispatcher.log(line));
+        self.output_lines.finish(&mut |line| self.dispatcher.receiver.printed(line));
 
         let receiver = &self.dispatcher.receiver;
         match cause {
@@ -245,8 +245,8 @@ impl RunningProcess {
 /// Handles the messages from a plugin process.
 pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
-    /// How the current report has fared so far. The process only finds out when it commits.
-    report: Code,
+    /// Whether the process has been told that the list it's sending is refused.
+    has_told_refusal: bool,
     /// Frames that wait to be written.
     outgoing: Vec<u8>,
     deadlines: Deadlines,
@@ -255,7 +255,7 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     pub(super) fn new(receiver: Arc<CallDecoder>, hang_after: Duration) -> Self {
         let deadlines = Deadlines::new(Instant::now(), hang_after);
-        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines }
+        Self { receiver, has_told_refusal: false, outgoing: Vec::new(), deadlines }
     }
 
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
@@ -272,27 +272,28 @@ impl Dispatcher {
             }
         };
 
+        // The exit is only passed on once the process is really gone.
+        if let Call::Exited { kind, reason } = call {
+            return Err(ExitCause::Exited(kind, reason.to_reason()));
+        }
+
+        // The decoder may make us wait, and the process then waits for us.
+        let began = Instant::now();
+        let code = self.receiver.call(call);
+        self.deadlines.on_held_up(began.elapsed());
+
         match call {
             Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
-            Call::ReportBegin { .. } => self.report = self.receiver.call(call),
-            Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
-            // The report has been rejected, so its remaining chunks are ignored.
-            Call::ReportChunk { .. } => {}
-            Call::ReportCommit => {
-                let code = match std::mem::replace(&mut self.report, Code::OUT_OF_ORDER) {
-                    Code::OK => self.receiver.call(call),
-                    rejected => rejected,
-                };
-                self.outgoing.extend(to_frame(&ToPlugin::Committed(code)));
+            Call::ReportBegin { .. } | Call::ConnectionsBegin { .. } => self.has_told_refusal = false,
+            Call::ReportChunk { .. } | Call::ConnectionsChunk { .. }
+                if code == Code::TOO_LARGE && !self.has_told_refusal =>
+            {
+                self.has_told_refusal = true;
+                self.outgoing.extend(to_frame(&ToPlugin::Refused(code)));
             }
-            // The exit is only passed on once the process is really gone.
-            Call::Exited { kind, reason } => return Err(ExitCause::Exited(kind, reason.to_reason())),
-            call => _ = self.receiver.call(call),
+            Call::ReportCommit => self.outgoing.extend(to_frame(&ToPlugin::Committed(code))),
+            _ => {}
         }
         Ok(())
-    }
-
-    fn log(&self, line: &str) {
-        self.receiver.call(Call::Log { level: LevelCode::INFO, target: b"output", message: line.as_bytes() });
     }
 }

@@ -152,8 +152,10 @@ impl Context {
         }
     }
 
-    /// Reports a list of nodes, without blocking. A complete view replaces the earlier reports for its part of the
+    /// Reports a list of nodes. A complete view replaces the earlier reports for its part of the
     /// source, while a partial one only adds and updates nodes.
+    ///
+    /// This only blocks if you report faster than the daemon can follow.
     ///
     /// If a lookup fails, don't report an empty view, as that removes every member. Call [`Context::degraded`] or
     /// return an error from `run` instead.
@@ -240,7 +242,7 @@ impl Context {
         Ok(View::complete(nodes))
     }
 
-    /// Reports nodes that were added, changed or removed. This doesn't block.
+    /// Reports nodes that were added, changed or removed.
     ///
     /// # Errors
     /// Same as [`Context::report`].

@@ -72,7 +72,7 @@ pub(crate) fn decode_local_report(bytes: &[u8]) -> Option<LocalReport> {
 
 pub(crate) fn encode_report_error(error: ReportError) -> Code {
     match error {
-        ReportError::TooMany => Code::TOO_MANY,
+        ReportError::TooMany | ReportError::Busy => Code::TOO_MANY,
         ReportError::TooLarge => Code::TOO_LARGE,
         ReportError::Malformed => Code::MALFORMED,
         ReportError::Stopping => Code::STOPPING,

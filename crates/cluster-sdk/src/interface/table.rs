@@ -24,8 +24,8 @@ use tracing::Level;
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 /// The maximum size of the JSON passed to [`HostTable::local`], in bytes. Anything larger is ignored.
 pub const LOCAL_BYTES_MAX: usize = 16 * 1024;
-/// The maximum size of an answer from `describe`, `validate` or `start`. Writes that would exceed it are dropped.
-const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The maximum size of an answer from `describe`, `validate` or `start`. A longer one is an error.
+pub(crate) const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The `ttl_ms` to pass to [`HostTable::report_begin`] for nodes that never expire.
 pub const TTL_NONE: u64 = u64::MAX;
 
@@ -411,9 +411,9 @@ impl Sink {
             let buffer = unsafe { &mut *ctx.cast::<Vec<u8>>() };
             // SAFETY: the bytes are valid during this call.
             let bytes = unsafe { bytes.as_slice() };
-            if buffer.len().saturating_add(bytes.len()) <= ANSWER_BYTES_MAX {
-                buffer.extend_from_slice(bytes);
-            }
+            // One byte too many shows that the answer is cut off.
+            let room = (ANSWER_BYTES_MAX + 1).saturating_sub(buffer.len());
+            buffer.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
         }
         Self { ctx: ptr::from_mut(buffer).cast(), write }
     }

@@ -1,10 +1,12 @@
 //! Callbacks that receive an instance's events in typed form.
 
-use super::{ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
+use std::time::Duration;
+
+use super::{CallLimits, ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
 use crate::{LocalReport, NodeName, Reason, Report, ReportError};
 
-/// Receives an instance's events. The methods can run on any thread, and must return promptly and never
-/// wait for the instance.
+/// Receives an instance's events. The methods can run on any thread, and must never wait for the instance. All
+/// but [`HostCallbacks::catch_up`] must return promptly.
 ///
 /// Nothing is called after [`HostCallbacks::exited`], for unknown operations, or for connections from an older
 /// generation. Panics are caught and logged.
@@ -58,6 +60,15 @@ use crate::{LocalReport, NodeName, Reason, Report, ReportError};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait HostCallbacks: Send + Sync {
+    /// Returns the limits on the instance's calls. Without any, as in a test with a fake clock, nothing is slowed down
+    /// or dropped.
+    fn limits(&self) -> Option<CallLimits> {
+        None
+    }
+    /// Waits up to `within` until the host has handled most of the earlier calls. Returns whether it had to wait.
+    fn catch_up(&self, _within: Duration) -> bool {
+        false
+    }
     /// Handles a log line. Pass it on with [`LogRecord::emit`]: if the plugin is linked into this program, anything
     /// logged here with the `tracing` macros is lost.
     fn log(&self, record: &LogRecord<'_>);

@@ -2,6 +2,9 @@
 
 use crate::ConfigError;
 
+/// How much of a config's errors a [`PluginError`] prints.
+const LIST_BYTES_MAX: usize = 16 * 1024;
+
 /// The error returned when a plugin's function tables are unusable. None of its code has run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -81,6 +84,12 @@ impl PluginError {
     }
 }
 
+/// Lists the first errors. This text can become a topology's reason, so it has to stay short however many there are.
 fn list(errors: &[ConfigError]) -> String {
-    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    let mut text = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    if text.len() > LIST_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(LIST_BYTES_MAX));
+        text.push('…');
+    }
+    text
 }

@@ -22,8 +22,6 @@ pub struct LogRecord<'a> {
     pub dispatch: &'a Dispatch,
 }
 
-/// The target of the emitted events. Filters see the module that logged the line instead.
-const TARGET: &str = "plugin";
 const FIELDS: &[&str] = &["message", "topology", "module"];
 
 macro_rules! callsites {
@@ -35,7 +33,7 @@ macro_rules! callsites {
                     static CALLSITE: DefaultCallsite = DefaultCallsite::new(&METADATA);
                     static METADATA: Metadata<'static> = tracing::metadata! {
                         name: "plugin log",
-                        target: TARGET,
+                        target: LogRecord::TARGET,
                         level: Level::$level,
                         fields: FIELDS,
                         callsite: &CALLSITE,
@@ -51,26 +49,28 @@ macro_rules! callsites {
 callsites!(ERROR WARN INFO DEBUG TRACE);
 
 impl LogRecord<'_> {
+    /// The target of the emitted events. Filters see the module that logged the line instead.
+    pub const TARGET: &'static str = "plugin";
+
+    /// Whether the host's log filter lets the line through.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        let metadata = metadata(self.level);
+        let fields = FieldSet::new(FIELDS, metadata.callsite());
+        let filtered =
+            Metadata::new(metadata.name(), self.target, self.level, None, None, None, fields, Kind::EVENT);
+        self.dispatch.enabled(&filtered)
+    }
+
     /// Emits the line as one of the host's own events.
     ///
     /// A statically linked plugin shares `tracing` with the host, and `tracing` drops events emitted from inside
     /// another event. The line therefore goes straight to the subscriber.
     pub fn emit(&self, topology: &str) {
-        let metadata = metadata(self.level);
-        let callsite = metadata.callsite();
-        let filtered = Metadata::new(
-            metadata.name(),
-            self.target,
-            self.level,
-            None,
-            None,
-            None,
-            FieldSet::new(FIELDS, callsite),
-            Kind::EVENT,
-        );
-        if !self.dispatch.enabled(&filtered) {
+        if !self.is_enabled() {
             return;
         }
+        let metadata = metadata(self.level);
         let mut fields = metadata.fields().iter();
         let (Some(message), Some(name), Some(module)) = (fields.next(), fields.next(), fields.next()) else {
             return;

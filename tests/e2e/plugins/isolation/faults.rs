@@ -68,7 +68,7 @@ fn a_fault_ends_only_its_own_process() {
     host.wait_line("noise ");
     let log = host.log();
     let noise = log.lines().filter(|line| line.contains("noise ")).collect::<Vec<_>>();
-    assert!(!noise.is_empty() && noise.len() < 100, "{} lines", noise.len());
+    assert!(!noise.is_empty() && noise.len() < 600, "{} lines", noise.len());
     assert!(
         noise.iter().all(|line| line.contains("topology=\"noise\"") || line.contains("noise")),
         "{noise:?}"

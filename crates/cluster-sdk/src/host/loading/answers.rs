@@ -2,12 +2,23 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::{host::PluginError, interface::table::Code};
+use super::calls::MESSAGE_BYTES_MAX;
+use crate::{
+    host::PluginError,
+    interface::table::{ANSWER_BYTES_MAX, Code},
+};
+
+/// The maximum size of the answer to `describe`. Its schemas take tens of times as much memory once they are parsed.
+const DESCRIPTION_BYTES_MAX: usize = 512 * 1024;
 
 /// Decodes an error from its ABI code and text.
 #[must_use]
 pub fn decode_error(code: Code, answer: &[u8]) -> PluginError {
-    let text = || String::from_utf8_lossy(answer).into_owned();
+    let text = || match answer.get(..MESSAGE_BYTES_MAX).unwrap_or(answer) {
+        [] if code == Code::EXHAUSTED => "the plugin is out of memory, threads or open files".to_owned(),
+        [] => "the plugin gave no reason".to_owned(),
+        text => String::from_utf8_lossy(text).into_owned(),
+    };
     match code {
         Code::INVALID => parse_answer(Code::OK, answer).map_or_else(|error| error, PluginError::Config),
         Code::UNKNOWN => PluginError::Unknown(text()),
@@ -40,11 +51,25 @@ pub fn encode_error(error: &PluginError) -> (Code, Vec<u8>) {
     (code, text.clone().into_bytes())
 }
 
+/// Parses a plugin's answer to `describe`.
+pub(super) fn parse_description<T: DeserializeOwned>(code: Code, answer: &[u8]) -> Result<T, PluginError> {
+    check_size(answer, DESCRIPTION_BYTES_MAX)?;
+    parse_answer(code, answer)
+}
+
 /// Parses a plugin's answer.
 pub(super) fn parse_answer<T: DeserializeOwned>(code: Code, answer: &[u8]) -> Result<T, PluginError> {
     if code != Code::OK {
         return Err(decode_error(code, answer));
     }
+    check_size(answer, ANSWER_BYTES_MAX)?;
     serde_json::from_slice(answer)
         .map_err(|err| PluginError::Protocol { code: code.0, text: format!("not the expected JSON: {err}") })
+}
+
+fn check_size(answer: &[u8], bytes_max: usize) -> Result<(), PluginError> {
+    if answer.len() <= bytes_max {
+        return Ok(());
+    }
+    Err(PluginError::Exhausted(format!("the plugin's answer has more than {} KiB", bytes_max / 1024)))
 }

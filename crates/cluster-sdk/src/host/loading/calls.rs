@@ -7,15 +7,32 @@ use cluster_types::Reason;
 use serde::{Deserialize, Serialize};
 
 use crate::interface::table::{
-    Code, CompletenessCode, ExitCode, Flag, HealthCode, LevelCode, OutcomeCode, ReportCode, SectionCode,
+    CHUNK_BYTES_MAX, Code, CompletenessCode, ExitCode, Flag, HealthCode, LOCAL_BYTES_MAX, LevelCode,
+    OutcomeCode, ReportCode, SectionCode,
 };
+
+/// The longest log message, and the longest name of its module.
+const LOG_BYTES_MAX: usize = 8 * 1024;
+const MODULE_BYTES_MAX: usize = 256;
+/// The longest message in a reason about the instance as a whole.
+pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+/// The longest fix in such a reason, which may include a manifest.
+const HELP_BYTES_MAX: usize = 4 * 1024;
+/// The longest message or fix in a reason about one node. The host keeps one for each member, and logs it.
+const NODE_REASON_BYTES_MAX: usize = 2 * 1024;
+/// The longest JSON text, for counters and for the result of a diagnosis.
+const JSON_BYTES_MAX: usize = 64 * 1024;
+/// Longer than any valid name.
+const NAME_BYTES_MAX: usize = 1024;
 
 /// The reason in a [`Call`]: the bytes of a [`RawReason`](crate::abi::table::RawReason).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReasonBytes<'a> {
     /// What happened and why.
+    #[serde(with = "serde_bytes")]
     pub message: &'a [u8],
     /// How to fix the problem.
+    #[serde(with = "serde_bytes")]
     pub help: &'a [u8],
 }
 
@@ -29,6 +46,11 @@ impl ReasonBytes<'_> {
         let reason = Reason::new(String::from_utf8_lossy(self.message));
         let help = String::from_utf8_lossy(self.help);
         Some(if help.is_empty() { reason } else { reason.with_help(help) })
+    }
+
+    fn truncate(&mut self, message_bytes_max: usize, help_bytes_max: usize) {
+        truncate(&mut self.message, message_bytes_max);
+        truncate(&mut self.help, help_bytes_max);
     }
 }
 
@@ -45,7 +67,12 @@ pub enum Call<'a> {
     /// A keep-alive from an instance in a plugin process, showing that its thread isn't blocked.
     Heartbeat,
     /// Logs a line.
-    Log { level: LevelCode, target: &'a [u8], message: &'a [u8] },
+    Log {
+        level: LevelCode,
+        target: &'a [u8],
+        #[serde(with = "serde_bytes")]
+        message: &'a [u8],
+    },
     /// Begins a report.
     ReportBegin { kind: ReportCode, completeness: CompletenessCode, ttl_ms: u64 },
     /// Adds records to a report.
@@ -61,6 +88,7 @@ pub enum Call<'a> {
         health: HealthCode,
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
+        #[serde(with = "serde_bytes")]
         counters: &'a [u8],
     },
     /// Reports the result of an operation.
@@ -94,13 +122,82 @@ pub enum Call<'a> {
         reason: ReasonBytes<'a>,
     },
     /// Reports the local node's state.
-    Local { node: &'a [u8] },
+    Local {
+        #[serde(with = "serde_bytes")]
+        node: &'a [u8],
+    },
     /// Reports that the instance has exited.
     Exited {
         kind: ExitCode,
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
     },
+}
+
+impl Call<'_> {
+    /// Returns the call without the bytes that the host would have no use for.
+    ///
+    /// A text for people is just shorter then. Anything else that was too long is still invalid, and so is refused.
+    #[must_use]
+    pub fn truncated(mut self) -> Self {
+        match &mut self {
+            Self::Heartbeat
+            | Self::ReportBegin { .. }
+            | Self::ReportCommit
+            | Self::ConnectionsBegin { .. }
+            | Self::ConnectionsCommit => {}
+            Self::Log { target, message, .. } => {
+                truncate(target, MODULE_BYTES_MAX);
+                truncate(message, LOG_BYTES_MAX);
+            }
+            Self::ReportChunk { records, .. } | Self::ConnectionsChunk { records } => {
+                truncate(records, CHUNK_BYTES_MAX + 1);
+            }
+            Self::Local { node } => truncate(node, LOCAL_BYTES_MAX + 1),
+            Self::Status { reason, counters, .. } => {
+                reason.truncate(MESSAGE_BYTES_MAX, HELP_BYTES_MAX);
+                truncate(counters, JSON_BYTES_MAX);
+            }
+            Self::Completed { reason, .. } => reason.truncate(NODE_REASON_BYTES_MAX, NODE_REASON_BYTES_MAX),
+            Self::Connection { reason, node, .. } => {
+                reason.truncate(NODE_REASON_BYTES_MAX, NODE_REASON_BYTES_MAX);
+                truncate(node, NAME_BYTES_MAX);
+            }
+            // That's how a diagnosis ends, with its result as the message.
+            Self::Exited { kind: ExitCode::FINISHED, reason } => {
+                reason.truncate(JSON_BYTES_MAX, HELP_BYTES_MAX)
+            }
+            Self::Availability { reason, .. } | Self::Exited { reason, .. } => {
+                reason.truncate(MESSAGE_BYTES_MAX, HELP_BYTES_MAX);
+            }
+        }
+        self
+    }
+
+    /// Returns the size of the texts and records in the call.
+    pub(super) fn bytes(&self) -> usize {
+        let of_reason = |reason: &ReasonBytes<'_>| reason.message.len() + reason.help.len();
+        match self {
+            Self::Heartbeat
+            | Self::ReportBegin { .. }
+            | Self::ReportCommit
+            | Self::ConnectionsBegin { .. }
+            | Self::ConnectionsCommit => 0,
+            Self::Log { message: bytes, .. }
+            | Self::ReportChunk { records: bytes, .. }
+            | Self::ConnectionsChunk { records: bytes }
+            | Self::Local { node: bytes } => bytes.len(),
+            Self::Status { reason, counters, .. } => of_reason(reason) + counters.len(),
+            Self::Completed { reason, .. }
+            | Self::Connection { reason, .. }
+            | Self::Availability { reason, .. }
+            | Self::Exited { reason, .. } => of_reason(reason),
+        }
+    }
+}
+
+fn truncate(bytes: &mut &[u8], bytes_max: usize) {
+    *bytes = bytes.get(..bytes_max).unwrap_or(bytes);
 }
 
 /// Receives an instance's raw calls, from any of its threads.

@@ -1,18 +1,34 @@
 //! Validates an instance's raw calls and dispatches them to its [`HostCallbacks`].
+//!
+//! Every call passes through here, whether the plugin runs in this process or in its own, so this is where its limits
+//! apply:
+//!
+//! | What | Beyond the limit | Where |
+//! |---|---|---|
+//! | a text | It's cut off. | [`Call::truncated`] |
+//! | a list | It's refused, and the status says so. | [`Draft`] |
+//! | the log | Lines are dropped, and counted. | [`LogRate`] |
+//! | all calls | The caller waits, as it does while the host is behind. | [`CallRate`] |
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
+    convert::identity,
     fmt,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    thread::{self, ThreadId},
+    time::{Duration, Instant},
 };
 
-use cluster_types::{Changes, Completeness, Flaws, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
-use tracing::{Dispatch, dispatcher, level_filters::LevelFilter};
+use cluster_types::{Flaws, Health, NodeName, Report, plugin::CallLimits};
+use tracing::{Dispatch, Level, dispatcher, level_filters::LevelFilter};
 
+use super::{
+    draft::{Draft, Finished, Heading, Progress, Refusal},
+    rates::{CallRate, LogRate, Verdict},
+};
 use crate::{
     ReportError,
     host::{
@@ -23,12 +39,18 @@ use crate::{
         encoding::{decode_local_report, encode_report_error},
         guard,
         mutex::lock,
-        table::{
-            CHUNK_BYTES_MAX, Code, CompletenessCode, ExitCode, Flag, HealthCode, LOCAL_BYTES_MAX,
-            OutcomeCode, ReportCode, SectionCode, TTL_NONE,
-        },
+        table::{Code, ExitCode, Flag, HealthCode, LOCAL_BYTES_MAX, OutcomeCode, ReportCode, SectionCode},
     },
 };
+
+/// How long a call waits for the host to catch up. The plugin may hold a lock that the host is about to need.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// How many bytes in a call count as one further call.
+const BYTES_PER_CALL: usize = 4 * 1024;
+/// The longest name of a counter. It becomes a label in the metrics.
+const COUNTER_NAME_BYTES_MAX: usize = 256;
+/// The module that the log names for the warnings about these limits.
+const LIMITS_TARGET: &str = "limits";
 
 /// Validates one instance's calls and passes them to its [`HostCallbacks`].
 ///
@@ -61,48 +83,18 @@ pub struct CallDecoder {
     /// The host's subscriber. A statically linked plugin's threads have a different default subscriber, which would
     /// attribute the host's log lines to the plugin.
     dispatch: Dispatch,
-    report: Mutex<Option<Draft>>,
+    /// The thread that has started the instance. A plugin may call back on it, and then there's nobody to wait for.
+    host_thread: ThreadId,
+    call_rate: Mutex<CallRate>,
+    log_rate: Mutex<LogRate>,
+    report: Mutex<Progress>,
     /// The instance's latest status, and the findings to add to it for the callbacks. The lock is held during the
     /// callback, so that changes arrive in order.
     status: Mutex<(InstanceStatus, Findings)>,
-    connections: Mutex<Option<(u64, Vec<u8>)>>,
+    connections: Mutex<Progress>,
     generation: AtomicU64,
     in_flight: Mutex<HashSet<u64>>,
     exited: AtomicBool,
-}
-
-/// The maximum length of a part's name.
-const PART_BYTES_MAX: usize = 1024;
-
-/// A report that hasn't been committed yet.
-struct Draft {
-    kind: ReportCode,
-    completeness: Completeness,
-    ttl: Option<Duration>,
-    part: Option<Arc<str>>,
-    upserts: Vec<u8>,
-    removals: Vec<u8>,
-    silent: Vec<u8>,
-}
-
-impl Draft {
-    /// Returns the report and the flaws that were taken out of it, or `None` if its records are malformed.
-    fn into_report(self) -> Option<(Report, Flaws)> {
-        let (upserts, flaws) = NodeList::clean(self.upserts).ok()?;
-        let removals = NodeList::parse(self.removals).ok()?;
-        let silent = NodeList::parse(self.silent).ok()?;
-
-        if self.kind == ReportCode::RESET {
-            let mut view = View::partial([]);
-            (view.part, view.completeness, view.ttl, view.nodes) =
-                (self.part, self.completeness, self.ttl, upserts);
-            return Some((Report::Reset(view), flaws));
-        }
-        let mut changes = Changes::default();
-        (changes.part, changes.ttl) = (self.part, self.ttl);
-        (changes.upserts, changes.removals, changes.silent) = (upserts, removals, silent);
-        Some((Report::Apply(changes), flaws))
-    }
 }
 
 impl CallDecoder {
@@ -113,9 +105,12 @@ impl CallDecoder {
         Self {
             callbacks,
             dispatch: dispatcher::get_default(Clone::clone),
-            report: Mutex::new(None),
+            host_thread: thread::current().id(),
+            call_rate: Mutex::default(),
+            log_rate: Mutex::default(),
+            report: Mutex::default(),
             status: Mutex::new((status, Findings::default())),
-            connections: Mutex::new(None),
+            connections: Mutex::default(),
             generation: AtomicU64::new(0),
             in_flight: Mutex::default(),
             exited: AtomicBool::new(false),
@@ -125,6 +120,16 @@ impl CallDecoder {
     /// Ends an instance that has [broken down](HostCallbacks::broke_down), which it can't say itself.
     pub fn broke_down(&self, kind: ExitCode, reason: ReasonBytes<'_>) {
         self.end(kind, reason, |callbacks, exit| callbacks.broke_down(exit));
+    }
+
+    /// Logs a line that the instance's process has printed. It counts toward the log's limit, but isn't a call.
+    pub fn printed(&self, line: &str) {
+        self.log(&LogRecord {
+            level: Level::INFO,
+            target: "output",
+            message: line,
+            dispatch: &self.dispatch,
+        });
     }
 
     /// Calls host code. A panic there isn't the plugin's fault.
@@ -147,73 +152,114 @@ impl CallDecoder {
         self.generation.fetch_max(generation, Ordering::AcqRel) <= generation
     }
 
-    fn report_begin(&self, kind: ReportCode, completeness: CompletenessCode, ttl_ms: u64) -> Code {
-        if self.has_exited() {
-            return Code::STOPPING;
+    /// Makes the caller wait if it calls too often, or if the host is behind and this call would add to its work.
+    fn slow_down(&self, call: &Call<'_>) {
+        let Some(limits) = self.callbacks.limits() else { return };
+        let calls = u32::try_from(1 + call.bytes() / BYTES_PER_CALL).unwrap_or(u32::MAX);
+        let pause = lock(&self.call_rate).count(calls, limits.calls_per_second_max, now());
+        if thread::current().id() == self.host_thread {
+            return;
         }
-        if kind != ReportCode::RESET && kind != ReportCode::APPLY {
-            return Code::UNKNOWN;
+
+        if !pause.is_zero() {
+            sleep(pause);
         }
-        *lock(&self.report) = Some(Draft {
-            kind,
-            // Treat unknown values as partial, which is safe because it removes no nodes.
-            completeness: match completeness {
-                CompletenessCode::COMPLETE => Completeness::Complete,
-                _ => Completeness::Partial,
-            },
-            ttl: (ttl_ms != TTL_NONE).then(|| Duration::from_millis(ttl_ms)),
-            part: None,
-            upserts: Vec::new(),
-            removals: Vec::new(),
-            silent: Vec::new(),
-        });
-        Code::OK
+        // A list waits before its first chunk, so that two large ones are never in memory together.
+        let adds_work = matches!(
+            call,
+            Call::ReportBegin { .. }
+                | Call::ConnectionsBegin { .. }
+                | Call::Status { .. }
+                | Call::Connection { .. }
+                | Call::Availability { .. }
+                | Call::Local { .. }
+        );
+        let has_waited = adds_work && self.callbacks.catch_up(CATCH_UP_MAX);
+        if (has_waited || !pause.is_zero()) && lock(&self.call_rate).record_wait() {
+            self.warn("the plugin is slowed down, because it keeps calling faster than the daemon accepts");
+        }
     }
 
-    fn report_chunk(&self, section: SectionCode, records: &[u8]) -> Code {
-        let mut draft = lock(&self.report);
-        let Some(open) = draft.as_mut() else {
-            return Code::OUT_OF_ORDER;
-        };
-        let code = match section {
-            SectionCode::UPSERTS => append(&mut open.upserts, records),
-            SectionCode::REMOVALS => append(&mut open.removals, records),
-            SectionCode::SILENT => append(&mut open.silent, records),
-            SectionCode::PART if records.len() > PART_BYTES_MAX => Code::TOO_LARGE,
-            SectionCode::PART => {
-                open.part = Some(String::from_utf8_lossy(records).into());
-                Code::OK
+    fn begin(&self, list: &Mutex<Progress>, heading: Heading) -> Code {
+        let code = match heading {
+            _ if self.has_exited() => Code::STOPPING,
+            Heading::Report { kind, .. } if kind != ReportCode::RESET && kind != ReportCode::APPLY => {
+                Code::UNKNOWN
             }
-            _ => return Code::UNKNOWN,
+            _ => Code::OK,
         };
-        if code != Code::OK {
-            *draft = None;
-        }
+        *lock(list) =
+            if code == Code::OK { Progress::Open(Draft::new(heading)) } else { Progress::Refused(code) };
         code
     }
 
-    fn report_commit(&self) -> Code {
-        let Some(draft) = lock(&self.report).take() else {
-            return Code::OUT_OF_ORDER;
+    fn add_chunk(&self, list: &Mutex<Progress>, section: SectionCode, records: &[u8]) -> Result<Code, Code> {
+        let limits = self.callbacks.limits().unwrap_or_else(|| CallLimits::for_members(usize::MAX));
+        let mut list = lock(list);
+        let draft = list.draft()?;
+        let refusal = match draft.add(section, records, limits) {
+            Ok(code) => return Ok(code),
+            Err(refusal) => refusal,
         };
-        let Some((mut report, flaws)) = draft.into_report() else {
-            return Code::MALFORMED;
-        };
+
+        // This can't wait for the commit, which may never come.
+        let part = draft.part();
+        *list = Progress::Refused(refusal.code());
+        drop(list);
+        Err(self.refuse(part, &refusal))
+    }
+
+    fn commit(&self, list: &Mutex<Progress>) -> Result<Code, Code> {
+        let draft = lock(list).take()?;
+        let part = draft.part();
+        let finished = draft.finish().map_err(|refusal| self.refuse(part.clone(), &refusal))?;
         if self.has_exited() {
-            return Code::STOPPING;
+            return Err(Code::STOPPING);
         }
-        let (status, findings) = &mut *lock(&self.status);
-        let after = findings.after(&mut report, flaws);
-        let result = self.guarded(Err(ReportError::HostFailed), |callbacks| callbacks.report(report));
-        if result.is_ok() && after != *findings {
-            *findings = after;
-            if status.health == Health::Starting {
-                // A non-empty list means that the strategy has finished starting.
-                status.health = Health::Running;
+
+        match finished {
+            Finished::Report(report, flaws) => match self.report(report, flaws) {
+                Ok(()) => {}
+                Err(ReportError::Busy) => return Err(self.refuse(part, &Refusal::Backlog)),
+                Err(error) => return Err(encode_report_error(error)),
+            },
+            Finished::Connections { generation, nodes } => {
+                if self.is_current(generation) {
+                    self.guarded((), |callbacks| callbacks.connections(generation, nodes));
+                }
+                self.set_findings(&mut lock(&self.status), Findings::default());
             }
+        }
+        Ok(Code::OK)
+    }
+
+    fn report(&self, mut report: Report, flaws: Flaws) -> Result<(), ReportError> {
+        let status = &mut *lock(&self.status);
+        let after = status.1.after(&mut report, flaws);
+        self.guarded(Err(ReportError::HostFailed), |callbacks| callbacks.report(report))?;
+
+        // A report means that the strategy has finished starting, which the findings mustn't take back.
+        if after != status.1 && status.0.health == Health::Starting {
+            status.0.health = Health::Running;
+        }
+        self.set_findings(status, after);
+        Ok(())
+    }
+
+    /// Puts a refusal into the status, and returns the code for the plugin.
+    fn refuse(&self, part: Option<Arc<str>>, refusal: &Refusal) -> Code {
+        let status = &mut *lock(&self.status);
+        let after = status.1.after_refusal(part, refusal.reason());
+        self.set_findings(status, after);
+        refusal.code()
+    }
+
+    /// Takes the locked status, and sends it again if the findings have changed.
+    fn set_findings(&self, (status, findings): &mut (InstanceStatus, Findings), new: Findings) {
+        if new != *findings {
+            *findings = new;
             self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
         }
-        result.map_or_else(encode_report_error, |()| Code::OK)
     }
 
     fn status(&self, health: HealthCode, reason: ReasonBytes<'_>, counters: &[u8]) {
@@ -223,7 +269,8 @@ impl CallDecoder {
             HealthCode::DENIED => Health::Denied,
             _ => Health::Degraded,
         };
-        let counters = serde_json::from_slice(counters).unwrap_or_default();
+        let mut counters: BTreeMap<String, u64> = serde_json::from_slice(counters).unwrap_or_default();
+        counters.retain(|name, _| name.len() <= COUNTER_NAME_BYTES_MAX);
         let (status, findings) = &mut *lock(&self.status);
         *status = InstanceStatus::new(health, reason.to_reason());
         status.counters = counters;
@@ -255,34 +302,6 @@ impl CallDecoder {
         }
     }
 
-    fn connections_chunk(&self, records: &[u8]) -> Code {
-        let mut connections = lock(&self.connections);
-        let Some((_, part)) = connections.as_mut() else {
-            return Code::OUT_OF_ORDER;
-        };
-        let code = append(part, records);
-        if code != Code::OK {
-            *connections = None;
-        }
-        code
-    }
-
-    fn connections_commit(&self) -> Code {
-        let Some((generation, records)) = lock(&self.connections).take() else {
-            return Code::OUT_OF_ORDER;
-        };
-        let Ok(list) = NodeList::parse(records) else {
-            return Code::MALFORMED;
-        };
-        let Ok(nodes) = list.iter().map(|record| record.to_name()).collect() else {
-            return Code::MALFORMED;
-        };
-        if self.is_current(generation) {
-            self.guarded((), |callbacks| callbacks.connections(generation, nodes));
-        }
-        Code::OK
-    }
-
     fn availability(&self, available: Flag, reason: ReasonBytes<'_>) {
         let available = match available {
             Flag::YES => Ok(()),
@@ -312,6 +331,12 @@ impl CallDecoder {
             _ => ExitKind::Failed,
         };
         let exit = Exit { kind, reason: reason.to_reason() };
+        self.count_dropped_lines(lock(&self.log_rate).take_dropped());
+        // An instance that can't be freed keeps its decoder, so the decoder must not keep its lists.
+        for list in [&self.report, &self.connections] {
+            *lock(list) = Progress::Refused(Code::STOPPING);
+        }
+
         // Set before the callback, so that no other callback follows it.
         if !self.exited.swap(true, Ordering::AcqRel) {
             self.outside(|callbacks| call(callbacks, exit)).unwrap_or_default();
@@ -319,6 +344,34 @@ impl CallDecoder {
     }
 
     fn log(&self, record: &LogRecord<'_>) {
+        // Lines that nobody would see must not use up the limit.
+        if self.callbacks.limits().is_none() || !record.is_enabled() {
+            return self.write_line(record);
+        }
+
+        let verdict = lock(&self.log_rate).count(record.message.len(), now());
+        match verdict {
+            Verdict::Write { dropped } => {
+                self.count_dropped_lines(dropped);
+                self.write_line(record);
+            }
+            Verdict::DropFirst => self.warn("the plugin logs too much, so its next lines are dropped"),
+            Verdict::Drop => {}
+        }
+    }
+
+    fn count_dropped_lines(&self, dropped: u64) {
+        if dropped > 0 {
+            self.warn(&format!("{dropped} more lines were dropped"));
+        }
+    }
+
+    fn warn(&self, message: &str) {
+        let dispatch = &self.dispatch;
+        self.write_line(&LogRecord { level: Level::WARN, target: LIMITS_TARGET, message, dispatch });
+    }
+
+    fn write_line(&self, record: &LogRecord<'_>) {
         if !self.has_exited() {
             // The default subscriber must not change here: a statically linked plugin is in the middle of an
             // event.
@@ -329,6 +382,9 @@ impl CallDecoder {
 
 impl RawHostCalls for CallDecoder {
     fn call(&self, call: Call<'_>) -> Code {
+        let call = call.truncated();
+        self.slow_down(&call);
+
         match call {
             Call::Heartbeat => {}
             Call::Log { level, target, message } => {
@@ -338,20 +394,26 @@ impl RawHostCalls for CallDecoder {
                 self.log(&LogRecord { level, target: &target, message: &message, dispatch });
             }
             Call::ReportBegin { kind, completeness, ttl_ms } => {
-                return self.report_begin(kind, completeness, ttl_ms);
+                return self.begin(&self.report, Heading::Report { kind, completeness, ttl_ms });
             }
-            Call::ReportChunk { section, records } => return self.report_chunk(section, records),
-            Call::ReportCommit => return self.report_commit(),
+            Call::ReportChunk { section, records } => {
+                return self.add_chunk(&self.report, section, records).unwrap_or_else(identity);
+            }
+            Call::ReportCommit => return self.commit(&self.report).unwrap_or_else(identity),
             Call::Status { health, reason, counters } => self.status(health, reason, counters),
             Call::Completed { op, outcome, reason } => self.completed(op, outcome, reason),
             Call::Connection { generation, node, up, reason } => {
                 self.connection(generation, node, up, reason);
             }
             Call::ConnectionsBegin { generation } => {
-                *lock(&self.connections) = Some((generation, Vec::new()));
+                return self.begin(&self.connections, Heading::Connections { generation });
             }
-            Call::ConnectionsChunk { records } => return self.connections_chunk(records),
-            Call::ConnectionsCommit => return self.connections_commit(),
+            Call::ConnectionsChunk { records } => {
+                return self
+                    .add_chunk(&self.connections, SectionCode::UPSERTS, records)
+                    .unwrap_or_else(identity);
+            }
+            Call::ConnectionsCommit => return self.commit(&self.connections).unwrap_or_else(identity),
             Call::Availability { available, reason } => self.availability(available, reason),
             Call::Local { node } => self.local(node),
             Call::Exited { kind, reason } => self.exited(kind, reason),
@@ -378,11 +440,15 @@ impl fmt::Debug for CallDecoder {
     }
 }
 
-/// Adds records to a list, up to its maximum size.
-fn append(part: &mut Vec<u8>, records: &[u8]) -> Code {
-    if records.len() > CHUNK_BYTES_MAX || part.len().saturating_add(records.len()) > LIST_BYTES_MAX {
-        return Code::TOO_LARGE;
-    }
-    part.extend_from_slice(records);
-    Code::OK
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a plugin calls from its own threads, which have no runtime of ours"
+)]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "holding up the plugin's thread is the point")]
+fn sleep(duration: Duration) {
+    thread::sleep(duration);
 }

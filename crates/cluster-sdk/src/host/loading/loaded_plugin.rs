@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
-    answers::{decode_error, parse_answer},
+    answers::{decode_error, parse_answer, parse_description},
     c_table,
     host_functions::{self, HostFunctions},
     layout,
@@ -107,7 +107,7 @@ impl LoadedPlugin {
         let mut answer = Vec::new();
         // SAFETY: the table was checked, and the sink's buffer outlives the call.
         let code = unsafe { self.table.describe()(Sink::new(&mut answer)) };
-        parse_answer(code, &answer)
+        parse_description(code, &answer)
     }
 
     /// Validates a config and returns the errors in it.
