@@ -43,6 +43,7 @@ use std::{
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use cluster_client::{Address, Client, Error as ClientError, ErrorKind, FilterError, Instance, Response};
+use cluster_loader::OwnOutput;
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
@@ -280,11 +281,16 @@ fn dispatch(command: CliCommand) -> ExitCode {
     }
 }
 
-/// Runs a command that does not need the daemon.
+/// Runs a command that does not need the daemon. It may load plugins, whose output must not end up in its own.
 fn print<A>(command: impl FnOnce(&A, &mut dyn Write) -> anyhow::Result<ExitCode>, args: &A) -> ExitCode {
-    let mut out = io::stdout().lock();
-    let printed = command(args, &mut out).and_then(|code| Ok(out.flush().map(|()| code)?));
-    printed.unwrap_or_else(|error| {
+    let run = || -> anyhow::Result<ExitCode> {
+        OwnOutput::reserve()?;
+        let mut out = io::LineWriter::new(OwnOutput);
+        let code = command(args, &mut out)?;
+        out.flush()?;
+        Ok(code)
+    };
+    run().unwrap_or_else(|error| {
         let mut io_errors = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
         if io_errors.any(|error| error.kind() == io::ErrorKind::BrokenPipe) {
             return ExitCode::SUCCESS;

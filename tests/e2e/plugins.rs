@@ -13,5 +13,6 @@ mod isolation;
 mod limits;
 mod memcheck;
 mod pins;
+mod printing;
 mod third_parties;
 mod trust;

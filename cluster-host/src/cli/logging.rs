@@ -8,6 +8,7 @@ use std::{
     str::FromStr,
 };
 
+use cluster_loader::OwnOutput;
 use cluster_sdk::host::LogRecord;
 use serde_json::json;
 use tracing::{
@@ -81,7 +82,10 @@ pub(crate) fn init(level: LogLevel) -> Result<(), TryInitError> {
 /// Starts logging for the daemon, through [`LOG_QUEUE`]. Flush it before exiting.
 pub(crate) fn init_daemon(format: LogFormat, level: LogLevel) -> anyhow::Result<()> {
     match format {
-        LogFormat::Stdio => LOG_QUEUE.start(io::stdout())?,
+        LogFormat::Stdio => {
+            OwnOutput::reserve()?;
+            LOG_QUEUE.start(OwnOutput)?;
+        }
         LogFormat::Text | LogFormat::Json => LOG_QUEUE.start(io::stderr())?,
     }
 

@@ -3,11 +3,13 @@
 use std::{
     fmt::Display,
     io::{self, IsTerminal as _, Write},
+    os::fd::AsFd as _,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use cluster_core::{Member, MemberState, MissingNode, TopologyStatus};
+use cluster_loader::OwnOutput;
 use comfy_table::{Cell, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 use serde::Serialize;
@@ -68,7 +70,7 @@ pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow:
 
 /// Whether standard output is a terminal.
 pub(super) fn is_for_terminal() -> bool {
-    io::stdout().is_terminal()
+    OwnOutput.as_fd().is_terminal()
 }
 
 /// Returns the colour for a state, health, check result or event kind.

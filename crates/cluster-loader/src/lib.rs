@@ -51,6 +51,7 @@ mod isolation;
 #[cfg(feature = "loader")]
 mod loader;
 mod open;
+mod own_output;
 mod pins;
 mod platform;
 mod private_copy;
@@ -75,6 +76,7 @@ pub use inspect::{
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::{MissingPlugin, open_plugin};
+pub use own_output::OwnOutput;
 pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
 pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
 pub use source::{BuiltinPlugin, Source};

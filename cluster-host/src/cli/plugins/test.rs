@@ -1,7 +1,7 @@
 //! `cluster-host plugins test`: runs the conformance test in a separate process and prints the results.
 
 use std::{
-    io::{self, BufRead as _, BufReader, Write},
+    io::{self, BufReader, Write},
     path::PathBuf,
     process::{Child, Command, ExitCode, Stdio},
     sync::mpsc::{self, Receiver, RecvTimeoutError},
@@ -28,8 +28,6 @@ Examples:
 
 /// The environment variable that marks the worker process, which runs the plugin.
 const WORKER: &str = "CLUSTER_HOST_TEST_WORKER";
-/// Marks a progress line. Any other output from the worker comes from the plugin.
-const PREFIX: &str = "\u{1e}progress ";
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct TestArgs {
@@ -51,12 +49,12 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
             args.name.as_deref(),
             &config,
             &mut |progress| {
-                let line = format!("\n{PREFIX}{}\n", serde_json::json!(Some(progress)));
+                let line = format!("{}\n", serde_json::json!(Some(progress)));
                 // If nobody is reading, the parent process has exited.
                 out.write_all(line.as_bytes()).and_then(|()| out.flush()).unwrap_or_default();
             },
         );
-        writeln!(out, "\n{PREFIX}null")?;
+        writeln!(out, "null")?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut command = Command::new(platform::this_program()?);
@@ -118,19 +116,10 @@ fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, 
 
 /// Streams the worker's progress, ending with `None`. The plugin's own output goes to standard error.
 fn follow(worker: &mut Child) -> Receiver<Option<Progress>> {
-    let ((sender, progress), output) = (mpsc::channel(), worker.stdout.take());
-    thread::spawn(move || {
-        for line in
-            output.into_iter().flat_map(|output| BufReader::new(output).split(b'\n')).map_while(Result::ok)
-        {
-            match line.strip_prefix(PREFIX.as_bytes()).and_then(|json| serde_json::from_slice(json).ok()) {
-                Some(item) => sender.send(item).unwrap_or_default(),
-                None if line.is_empty() => {}
-                None => {
-                    writeln!(io::stderr(), "{}", plain(&String::from_utf8_lossy(&line))).unwrap_or_default();
-                }
-            }
-        }
-    });
+    let (sender, progress) = mpsc::channel();
+    if let Some(output) = worker.stdout.take() {
+        let items = serde_json::Deserializer::from_reader(BufReader::new(output)).into_iter();
+        thread::spawn(move || items.map_while(Result::ok).try_for_each(|item| sender.send(item)));
+    }
     progress
 }

@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+use crate::OwnOutput;
+
 /// The parent process. Unset unless the daemon was started with `--stdio`.
 static PARENT: OnceLock<Mutex<Parent>> = OnceLock::new();
 
@@ -170,9 +172,7 @@ fn send_later(message: Value) -> io::Result<()> {
 pub fn send(message: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
-    let mut stdout = io::stdout().lock();
-    stdout.write_all(&line)?;
-    stdout.flush()
+    OwnOutput.write_all(&line)
 }
 
 fn parent() -> Option<MutexGuard<'static, Parent>> {
