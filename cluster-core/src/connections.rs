@@ -14,8 +14,8 @@ mod interface;
 pub use self::{
     connection::STABLE_AFTER,
     interface::{
-        CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
-        OperationId, Outcome, UNKNOWN_MAX,
+        ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
+        UNKNOWN_MAX, UNMANAGED_MAX,
     },
 };
 pub(crate) use self::{

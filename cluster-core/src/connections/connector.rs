@@ -16,7 +16,7 @@ use tracing::debug;
 use super::{
     connection::{Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Wanted},
     interface::{
-        CONNECTIONS_MAX, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
+        ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome, UNMANAGED_MAX,
     },
 };
 use crate::{member::MemberTopology, queue::Queue};
@@ -104,6 +104,11 @@ impl Connector {
     /// Returns the nodes with a connection that no topology reports.
     pub(crate) fn unmanaged(&self) -> &BTreeSet<NodeName> {
         &self.index.unmanaged
+    }
+
+    /// Whether further connections that no topology reports are ignored.
+    pub(crate) fn has_too_many_unmanaged(&self) -> bool {
+        self.index.unmanaged.len() >= UNMANAGED_MAX
     }
 
     /// Returns why the connector keeps failing to list its connections, so that lost ones may go unnoticed.
@@ -332,7 +337,7 @@ impl Connector {
 
     fn handle_up(&mut self, node: &NodeName, now: Now) {
         // The node may be one that no topology reports, so a faulty plugin could add entries without end.
-        if self.connections.len() < CONNECTIONS_MAX {
+        if !self.has_too_many_unmanaged() {
             self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
         }
         self.update(node, now, Connection::handle_up);

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
 use cluster_types::{Backoff, Health, Node, NodeName, Reason};
 
-/// How many connections a connector may have before further unmanaged ones are ignored. This bounds the memory that a
-/// faulty plugin can use.
-pub const CONNECTIONS_MAX: usize = 200_000;
+/// How many connections that no topology reports a connector may have, before further ones are ignored. This bounds the
+/// memory that a faulty plugin can use.
+pub const UNMANAGED_MAX: usize = 10_000;
 /// How long persistent connections stay `unknown` after their connector stops, before they count as lost. It spans
 /// several plugin restarts, so that a crash causes no `node_down`.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);

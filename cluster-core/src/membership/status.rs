@@ -6,7 +6,7 @@ use cluster_types::{Health, Now, Reason, TopologyName};
 
 use super::{Membership, evidence::ProbeStatus};
 use crate::{
-    connections::Connector,
+    connections::{Connector, UNMANAGED_MAX},
     discovery::Topology,
     event::{Event, EventKind},
     status::{NAMES_SHOWN_MAX, TopologyStatus},
@@ -103,6 +103,15 @@ impl Membership {
         } else if let Some(error) = connector.and_then(Connector::list_error) {
             let reason = error.clone().context(format_args!("connector {name} cannot list its connections"));
             (Health::Degraded, Some(reason))
+        } else if connector.is_some_and(Connector::has_too_many_unmanaged) {
+            let reason = format!(
+                "connector {name} reports {UNMANAGED_MAX} or more connections to nodes that no topology lists, so \
+                 further ones are ignored"
+            );
+            (
+                Health::Degraded,
+                Some(Reason::new(reason).with_help("check that it lists only live connections")),
+            )
         } else if topology.spec.expects_answers && self.has_only_unanswered_peers(topology) {
             let reason = Reason::new("none of the listed nodes has answered").with_help(
                 "check that they run, and that the list has the names that they give themselves; or use it as seeds",

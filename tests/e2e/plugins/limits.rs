@@ -75,7 +75,7 @@ fn check(plugins: &Plugins, isolation: &str, abuser: &str, (abuse, message): (&s
         assert!(host.cli("topologies").stderr.is_empty());
         began.elapsed() >= time
     });
-    assert_eq!(host.client().get("/healthz").unwrap().status, 200, "{abuse}, {isolation}");
+    assert_eq!(host.client().get("/healthz").unwrap().status(), 200, "{abuse}, {isolation}");
 
     let peak = host.peak_memory_kib();
     println!("{abuse}, {isolation}: {} MiB, and {} KiB of log", peak / 1024, host.log().len() / 1024);

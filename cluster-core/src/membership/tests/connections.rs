@@ -1,8 +1,13 @@
 //! Connections: how they are made, lost and removed, and what happens when their connector restarts.
 
+use cluster_types::Health;
 use expect_test::expect;
 
-use super::check;
+use super::{
+    check,
+    scenario::{CONNECTOR, Connect, Scenario, topology},
+};
+use crate::membership::ConnectorInput;
 
 #[test]
 fn a_reported_node_is_connected_and_reconnected_after_a_loss() {
@@ -594,4 +599,18 @@ fn a_connection_lost_during_its_disconnect_is_forgotten() {
         explain a
             nothing
     "#]]);
+}
+
+#[test]
+fn a_connector_cannot_add_strangers_without_end() {
+    let mut scenario = Scenario::with(Connect::Tcp, "a");
+    let now = scenario.now();
+    let strangers = (0..20_000).map(|number| format!("stranger{number}@h").parse().unwrap()).collect();
+    let list = ConnectorInput::Listed { generation: 1, operation: None, nodes: strangers };
+    scenario.membership.handle_connector(CONNECTOR, list, now);
+
+    let status = scenario.membership.snapshot().topologies[&topology()].clone();
+    assert_eq!(status.health, Health::Degraded);
+    assert!(status.reason.as_ref().unwrap().message().contains("10000 or more connections"));
+    assert!(scenario.membership.connectors[&CONNECTOR].connections().len() <= 10_001);
 }
