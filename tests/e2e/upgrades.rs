@@ -182,9 +182,11 @@ fn incompatibility(released: &Value, current: &Value) -> Option<String> {
 #[test]
 fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
     // The release's reference misprinted this default, which that release rejects too.
-    let released = options(
-        &read_released("options.txt").replace("`services` | table | `[]`", "`services` | table | `{}`"),
-    );
+    let released =
+        read_released("options.txt").replace("`services` | table | `[]`", "`services` | table | `{}`");
+    // This limit has only grown, by an amount that depends on the machine.
+    let released =
+        options(&released.replace("memory_mib_max` | integer | `512`", "memory_mib_max` | integer | -"));
     let current = options(include_str!("../../cluster-host/src/cli/options/options.txt"));
     assert!(released.len() > 200);
     assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);

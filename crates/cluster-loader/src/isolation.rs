@@ -21,7 +21,7 @@ use crate::platform::CAN_LIMIT_MEMORY;
 /// use serde_json::json;
 ///
 /// let isolation: IsolationConfig = serde_json::from_value(json!({ "process": { "memory_mib_max": 256 } }))?;
-/// assert_eq!(isolation.process().memory_mib_max.get(), 256);
+/// assert_eq!(isolation.process().memory_mib_max, 256.try_into().ok());
 /// let isolation: IsolationConfig = serde_json::from_value(json!("in-process"))?;
 /// assert_eq!(isolation, IsolationConfig::InProcess);
 /// assert_eq!(IsolationConfig::default(), IsolationConfig::ByPlugin);
@@ -47,9 +47,10 @@ pub struct ProcessConfig {
     pub env: Variables,
     /// A name, `UID` or `UID:GID`, if the daemon is root. The process then inherits only what a hook does.
     pub user: Option<String>,
-    /// Memory limit in MiB. Needs Linux.
+    /// Memory limit in MiB, which counts each thread's whole stack. By default, it's 512, plus 8 for each of the
+    /// machine's cores. Needs Linux.
     #[serde(deserialize_with = "memory_limit::<CAN_LIMIT_MEMORY, _>")]
-    pub memory_mib_max: NonZeroU32,
+    pub memory_mib_max: Option<NonZeroU32>,
     /// How long the plugin's thread may block before the process is killed. At least 100 ms.
     #[serde(deserialize_with = "hang_after")]
     #[schemars(with = "ConfigDuration")]
@@ -92,7 +93,7 @@ impl Default for ProcessConfig {
         Self {
             env: Variables::default(),
             user: None,
-            memory_mib_max: NonZeroU32::MIN.saturating_add(511),
+            memory_mib_max: None,
             hang_after: ConfigDuration::from_secs(10),
             core_dumps: false,
         }
@@ -102,10 +103,10 @@ impl Default for ProcessConfig {
 /// Parses the memory limit, and rejects it on systems that can't enforce one.
 fn memory_limit<'de, const IS_AVAILABLE: bool, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<NonZeroU32, D::Error> {
+) -> Result<Option<NonZeroU32>, D::Error> {
     let value = NonZeroU32::deserialize(deserializer)?;
     if IS_AVAILABLE {
-        Ok(value)
+        Ok(Some(value))
     } else {
         Err(D::Error::custom("needs Linux: this system cannot limit a process's memory; remove the option"))
     }

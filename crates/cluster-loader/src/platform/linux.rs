@@ -2,7 +2,7 @@
 
 mod sealed_copy;
 
-use std::{io, os::unix::net::UnixStream, time::Duration};
+use std::{fs, io, os::unix::net::UnixStream, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use socket2::Socket;
@@ -40,4 +40,11 @@ pub(crate) fn wait_until_closed(socket: &UnixStream) {
 /// Drops a connection whose keepalives go unanswered for `limit`. macOS counts `_keepalives` instead.
 pub(crate) fn limit_silence(socket: &Socket, limit: Duration, _keepalives: u32) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(limit))
+}
+
+/// Returns how much of a process's memory counts toward its limit, which is `VmData` in `proc_pid_status(5)`.
+pub(crate) fn data_bytes(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB"))?;
+    kib.trim().parse::<u64>().ok()?.checked_mul(1024)
 }

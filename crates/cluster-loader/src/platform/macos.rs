@@ -44,6 +44,10 @@ pub(crate) fn limit_silence(socket: &Socket, _limit: Duration, keepalives: u32) 
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(keepalives))
 }
 
+pub(crate) fn data_bytes(_pid: u32) -> Option<u64> {
+    None
+}
+
 /// `top` already shows the program's name.
 pub(crate) fn name_plugin_process() -> io::Result<()> {
     Ok(())

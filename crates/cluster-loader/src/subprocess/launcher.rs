@@ -137,15 +137,15 @@ impl Launcher {
         socket.set_nonblocking(true)?;
 
         let receiver = Arc::new(CallDecoder::new(host));
-        let hang_after = self.process.hang_after.get();
-        let dispatcher = Dispatcher::new(Arc::clone(&receiver), hang_after);
-        let instance = ProcessInstance::start(&start.topology, receiver, move || {
+        let config = self.process.clone();
+        let instance = ProcessInstance::start(&start.topology, Arc::clone(&receiver), move || {
             let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
             let socket = tokio::net::UnixStream::from_std(socket)?;
+            let dispatcher = Dispatcher::new(receiver, process.id(), &config);
             RunningProcess::new(process, socket, output.into(), dispatcher)
         })?;
 
-        let keep_alive = KEEP_ALIVE_INTERVAL_MAX.min(hang_after / KEEP_ALIVES);
+        let keep_alive = KEEP_ALIVE_INTERVAL_MAX.min(self.process.hang_after.get() / KEEP_ALIVES);
         let request = Request::Start(Box::new(StartRequest::new(start, keep_alive)));
         instance.send(&ToPlugin::Request(&to_json(&request)));
         Ok(instance)

@@ -1,7 +1,9 @@
 //! The resource limits of a plugin process, which contain a plugin that leaks memory or files.
 
-use std::io;
+use std::{io, num::NonZeroU32};
 
+use cluster_sdk::Reason;
+use nix::unistd::{SysconfVar, sysconf};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +13,14 @@ use crate::{isolation::ProcessConfig, platform};
 const FILES_MAX: u64 = 1024;
 const CORE_BYTES_MAX: u64 = 4 << 30;
 const MIB: u64 = 1024 * 1024;
+/// The default memory limit, before the room for threads.
+const MEMORY_MIB_DEFAULT: u64 = 512;
+/// The usual size of a thread's stack. The kernel counts all of it, and many libraries start a thread for each core.
+const STACK_MIB: u64 = 8;
+/// With less room than this, starting a thread or two fails, and so may an allocation.
+const ROOM_BYTES_MIN: u64 = 20 * MIB;
+/// What Rust, C++ and the C library say when they get no memory. For a thread's stack, the error is `EAGAIN`.
+const SHORTAGE_WORDS: [&str; 4] = ["alloc", "memory", "os error 11", "temporarily unavailable"];
 
 /// The limits that depend on the config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +32,7 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn of(process: &ProcessConfig) -> Self {
         Self {
-            memory_bytes_max: u64::from(process.memory_mib_max.get()).saturating_mul(MIB),
+            memory_bytes_max: memory_mib_max(process.memory_mib_max, cores()).saturating_mul(MIB),
             core_bytes_max: if process.core_dumps { CORE_BYTES_MAX } else { 0 },
         }
     }
@@ -38,10 +48,64 @@ impl Limits {
         }
         Ok(())
     }
+
+    /// Whether a running process has almost reached its memory limit.
+    pub(super) fn is_near(self, pid: Option<u32>) -> bool {
+        let used = pid.and_then(platform::data_bytes);
+        used.is_some_and(|used| used.saturating_add(ROOM_BYTES_MIN) > self.memory_bytes_max)
+    }
+
+    /// Adds to the reason for a process's failure that it [was near](Self::is_near) its memory limit.
+    pub(super) fn blame(self, reason: Reason) -> Reason {
+        let mib = self.memory_bytes_max / MIB;
+        reason.map_message(|it| format!("{it}; its process has reached memory_mib_max, which is {mib}"))
+    }
+
+    /// Names the memory limit if a reason sounds as if it had struck.
+    ///
+    /// The kernel only makes an allocation fail, and keeps no record of that. By the time we hear of it, the memory may
+    /// be free again, or the process gone.
+    pub(super) fn suspect(self, reason: Reason) -> Reason {
+        let message = reason.message().to_lowercase();
+        match self.advice() {
+            Some(advice) if SHORTAGE_WORDS.iter().any(|word| message.contains(word)) => {
+                reason.map_message(|message| format!("{message}; {advice}"))
+            }
+            _ => reason,
+        }
+    }
+
+    /// Returns the advice for a process that has died, since one that ignores a failed allocation just crashes.
+    pub(super) fn advice(self) -> Option<String> {
+        let mib = self.memory_bytes_max / MIB;
+        platform::CAN_LIMIT_MEMORY
+            .then(|| format!("if it has run out of memory, raise memory_mib_max, which is {mib}"))
+    }
+}
+
+fn memory_mib_max(configured: Option<NonZeroU32>, cores: u64) -> u64 {
+    configured.map_or(MEMORY_MIB_DEFAULT + STACK_MIB * cores, |mib| mib.get().into())
+}
+
+/// Returns the number of the machine's cores. Many libraries go by that, even if a container may only use a few.
+fn cores() -> u64 {
+    let online = sysconf(SysconfVar::_NPROCESSORS_ONLN).ok().flatten();
+    online.and_then(|cores| cores.try_into().ok()).unwrap_or(1)
 }
 
 /// Lowers both the soft and the hard limit, so that the plugin can't raise it again.
 fn limit(resource: Resource, max: u64) -> io::Result<()> {
     let max = Some(getrlimit(resource).maximum.map_or(max, |hard| hard.min(max)));
     Ok(setrlimit(resource, Rlimit { current: max, maximum: max })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_memory_limit_grows_with_the_cores() {
+        assert_eq!([2, 64].map(|cores| memory_mib_max(None, cores)), [528, 1_024]);
+        assert_eq!(memory_mib_max(NonZeroU32::new(64), 64), 64);
+    }
 }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use cluster_sdk::{
+    Reason,
     abi::table::Code,
     host::{PluginError, decode_error},
 };
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 use super::{
     describe_exit,
     frame::{FrameReader, TO_HOST_BYTES_MAX, to_frame},
+    limits::Limits,
     message::{Request, ToHost, ToPlugin, parse_json, to_json},
     not_started,
     process_group::ProcessGroup,
@@ -85,10 +87,16 @@ impl Questions {
         };
         let response = match respondent.ask(request) {
             Ok((code, body)) => {
+                let response =
+                    if code == Code::OK { parse_json(&body) } else { Err(respondent.error(code, &body)) };
                 *state = State::Open(respondent);
-                if code == Code::OK { parse_json(&body) } else { Err(decode_error(code, &body)) }
+                response
             }
-            Err(Failure::Closed) => Err(PluginError::Died(describe_exit(respondent.kill()))),
+            Err(Failure::Closed) => {
+                let exit = describe_exit(respondent.kill());
+                let advice = Limits::of(config).advice().map(|advice| format!("; {advice}"));
+                Err(PluginError::Died(exit + &advice.unwrap_or_default()))
+            }
             Err(Failure::Garbled(error)) => {
                 Err(PluginError::Died(format!("the plugin process sent {error}")))
             }
@@ -152,6 +160,20 @@ impl Respondent {
                 Ok(false) | Err(_) => return Err(Failure::Closed),
             }
         }
+    }
+
+    /// Returns the error in a response, along with the memory limit if that may be its cause.
+    fn error(&self, code: Code, body: &[u8]) -> PluginError {
+        let limits = Limits::of(&self.config);
+        let mut error = decode_error(code, body);
+        if let PluginError::Unknown(text) | PluginError::Panicked(text) | PluginError::Exhausted(text) =
+            &mut error
+        {
+            let reason = Reason::from(&*text);
+            let is_near = limits.is_near(Some(self.process.id()));
+            *text = if is_near { limits.blame(reason) } else { limits.suspect(reason) }.to_string();
+        }
+        error
     }
 
     /// Kills before reaping. A process that is already exiting keeps its own exit status.

@@ -4,7 +4,7 @@ use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
-    abi::table::{Code, ExitCode},
+    abi::table::{Code, ExitCode, HealthCode},
     host::{Call, CallDecoder, RawHostCalls as _, ReasonBytes, decode_error},
 };
 use tokio::{
@@ -19,10 +19,12 @@ use super::{
     deadlines::{Deadlines, Missed, START_WITHIN},
     describe_exit,
     frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, to_frame},
+    limits::Limits,
     message::{ToHost, ToPlugin},
     output::OutputLines,
     process_group::ProcessGroup,
 };
+use crate::isolation::ProcessConfig;
 
 /// How many bytes may wait to be written. Beyond that, the session takes no new messages, and stops reading
 /// ones that could need a response.
@@ -213,6 +215,10 @@ impl RunningProcess {
 
     /// Kills the process, and reports how the instance exited.
     async fn finish(mut self, cause: ExitCause) {
+        let limits = self.dispatcher.limits;
+        let is_near_limit = limits.is_near(self.process.id());
+        let explain = |reason| if is_near_limit { limits.blame(reason) } else { limits.suspect(reason) };
+
         // A process that is already exiting keeps its own exit status.
         drop(self.group.take());
         let status = self.process.wait().await;
@@ -225,18 +231,24 @@ impl RunningProcess {
 
         let receiver = &self.dispatcher.receiver;
         match cause {
-            ExitCause::Exited(kind, reason) => {
+            ExitCause::Exited(kind, mut reason) => {
+                if [ExitCode::FAILED, ExitCode::PANICKED].contains(&kind) {
+                    reason = Some(explain(reason.unwrap_or_else(|| "the plugin gave no reason".into())));
+                }
                 let reason = reason.as_ref().map(ReasonBytes::from).unwrap_or_default();
                 receiver.call(Call::Exited { kind, reason });
             }
-            ExitCause::Faulty(kind, reason) => receiver.broke_down(kind, ReasonBytes::from(&reason)),
+            ExitCause::Faulty(kind, reason) => receiver.broke_down(kind, ReasonBytes::from(&explain(reason))),
             ExitCause::Closed => {
                 let exit = describe_exit(status);
-                let message = match self.output_lines.last() {
+                let mut reason = explain(Reason::new(match self.output_lines.last() {
                     Some(line) => format!("{exit}; its last output was {line:?}"),
                     None => exit,
-                };
-                receiver.broke_down(ExitCode::FAILED, ReasonBytes::from(&Reason::new(message)));
+                }));
+                if let Some(advice) = limits.advice().filter(|advice| !reason.message().ends_with(advice)) {
+                    reason = reason.with_help(advice);
+                }
+                receiver.broke_down(ExitCode::FAILED, ReasonBytes::from(&reason));
             }
         }
     }
@@ -245,6 +257,8 @@ impl RunningProcess {
 /// Handles the messages from a plugin process.
 pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
+    limits: Limits,
+    pid: Option<u32>,
     /// Whether the process has been told that the list it's sending is refused.
     has_told_refusal: bool,
     /// Frames that wait to be written.
@@ -253,9 +267,10 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(receiver: Arc<CallDecoder>, hang_after: Duration) -> Self {
-        let deadlines = Deadlines::new(Instant::now(), hang_after);
-        Self { receiver, has_told_refusal: false, outgoing: Vec::new(), deadlines }
+    pub(super) fn new(receiver: Arc<CallDecoder>, pid: Option<u32>, config: &ProcessConfig) -> Self {
+        let deadlines = Deadlines::new(Instant::now(), config.hang_after.get());
+        let limits = Limits::of(config);
+        Self { receiver, limits, pid, has_told_refusal: false, outgoing: Vec::new(), deadlines }
     }
 
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
@@ -279,7 +294,7 @@ impl Dispatcher {
 
         // The decoder may make us wait, and the process then waits for us.
         let began = Instant::now();
-        let code = self.receiver.call(call);
+        let code = self.forward(call);
         self.deadlines.on_held_up(began.elapsed());
 
         match call {
@@ -295,5 +310,18 @@ impl Dispatcher {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Passes a call on. A plugin that survives a failed allocation can't know that the limit was the cause.
+    fn forward(&self, call: Call<'_>) -> Code {
+        if let Call::Status { health: HealthCode::DEGRADED, reason, counters } = call
+            && self.limits.is_near(self.pid)
+            && let Some(reason) = reason.to_reason()
+        {
+            let reason = self.limits.blame(reason);
+            let status = Call::Status { health: HealthCode::DEGRADED, reason: (&reason).into(), counters };
+            return self.receiver.call(status);
+        }
+        self.receiver.call(call)
     }
 }

@@ -6,7 +6,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_support::wait_until;
 
 use super::{STEADY, check_steady, children, start};
-use crate::harness::host::{FAULTY, Host, Launch, Plugins, built, cluster_host, outcome};
+use crate::harness::{
+    c_plugin,
+    host::{FAULTY, Host, Launch, Plugins, built, cluster_host, outcome},
+};
 
 /// Names of faults, and a part of the reason that the topology reports.
 const FAULTS: [(&str, &str); 17] = [
@@ -56,6 +59,11 @@ fn a_fault_ends_only_its_own_process() {
         let reason = topology["reason"].as_str().unwrap_or_default();
         assert!(reason.contains(expected), "{fault}: {reason}");
     }
+    for (fault, is_about_memory) in [("oom", true), ("thread_leak", true), ("error", false), ("abort", false)]
+    {
+        let reason = host.topology(fault)["reason"].to_string();
+        assert_eq!(reason.contains("memory_mib_max, which is 128"), is_about_memory, "{reason}");
+    }
     host.wait("the nodes of all topologies", |view| {
         FAULTS
             .iter()
@@ -74,6 +82,24 @@ fn a_fault_ends_only_its_own_process() {
         "{noise:?}"
     );
     assert!(log.contains("more lines were dropped"), "{log}");
+}
+
+/// A thread's whole stack counts, however little of it is used.
+#[test]
+fn a_plugin_whose_threads_fill_its_memory_limit_names_the_limit() {
+    let pool = "#include <unistd.h>\nstatic void *idle(void *unused) { for (;;) pause(); return unused; }\n\
+        __attribute__((constructor)) static void start_pool(void) {\n\
+            pthread_t thread;\n\
+            pthread_attr_t small;\n\
+            pthread_attr_init(&small), pthread_attr_setstacksize(&small, 1 << 20);\n\
+            for (int left = 60; left > 0; left--) pthread_create(&thread, &small, idle, NULL);\n\
+        }\nLIBCLUSTER_EXPORT";
+    let plugins = Plugins::with(&[]);
+    c_plugin::build(&plugins, &[("LIBCLUSTER_EXPORT", pool)]);
+
+    let config = c_plugin::config("/dev/null") + "opts.isolation.process.memory_mib_max = 64";
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_health("hall", "degraded", &["its process has reached memory_mib_max, which is 64"]);
 }
 
 /// Whether a process has this argument.
