@@ -47,6 +47,7 @@ pub(super) fn main(builtins: &[&'static PluginEntry]) -> ExitCode {
 /// Only returns after an error. Otherwise, the process ends in [`exit`].
 fn run(builtins: &[&'static PluginEntry]) -> io::Result<Infallible> {
     let socket = inherited_fds::take_socket()?;
+    inherited_fds::outlive_sigterm()?;
     let mut frames = FrameReader::new(TO_PLUGIN_BYTES_MAX);
     let (init, file) = receive_init(&socket, &mut frames)?;
 

@@ -1,9 +1,9 @@
-//! Keeps a new process from inheriting open files, or another user's terminal.
+//! Keeps a new process from inheriting open files, another user's terminal, or the daemon's SIGTERM.
 //!
 //! A plugin process gets its socket as standard input, and a pipe as standard output and standard error. It can
 //! inherit other descriptors if a library in `cluster-host` opened them without `O_CLOEXEC`.
 
-#![allow(unsafe_code, reason = "inherited descriptors are only known by their numbers")]
+#![allow(unsafe_code, reason = "these system calls have no safe form")]
 
 use std::{
     fs, io,
@@ -18,6 +18,7 @@ use std::{
 use nix::{
     errno::Errno,
     libc,
+    sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction},
     unistd::{setgid, setuid},
 };
 use rustix::{fs as file, io::fcntl_dupfd_cloexec, process::setsid, stdio};
@@ -47,6 +48,19 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
         io::Error::other("this command is internal: cluster-host runs it to start a plugin")
     })?;
     Ok(socket.into())
+}
+
+/// Makes this process outlive a SIGTERM.
+///
+/// systemd sends one to every process of a service at once, but the daemon still needs its plugins while it stops, if only
+/// to announce that the node leaves. Unlike `SIG_IGN`, a handler isn't inherited by the commands that the plugin runs.
+pub(super) fn outlive_sigterm() -> io::Result<()> {
+    extern "C" fn do_nothing(_signal: libc::c_int) {}
+
+    let action = SigAction::new(SigHandler::Handler(do_nothing), SaFlags::SA_RESTART, SigSet::empty());
+    // SAFETY: the handler does nothing, and the previous one is not called.
+    unsafe { sigaction(Signal::SIGTERM, &action) }?;
+    Ok(())
 }
 
 /// Makes a command of root run as another user, without supplementary groups.

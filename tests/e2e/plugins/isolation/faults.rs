@@ -218,6 +218,23 @@ fn a_stopped_process_is_replaced() {
     check_steady(&host);
 }
 
+/// systemd sends it to the whole service, and the daemon needs its plugins until it has stopped.
+#[test]
+fn sigterm_does_not_end_a_plugin_process() {
+    let host = start("");
+    let [process] = children(&host)[..] else { panic!("`steady` has one process") };
+    kill_process(Pid::from_raw(process.try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
+
+    let has_handled = || {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+        assert!(!status.contains("State:\tZ"), "{status}");
+        status.contains("ShdPnd:\t0000000000000000")
+    };
+    wait_until("the signal to be delivered", has_handled);
+    check_steady(&host);
+    assert_eq!(children(&host), [process]);
+}
+
 /// Whether a process has this name.
 fn has_name(pid: u32, name: &str) -> bool {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
