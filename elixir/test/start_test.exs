@@ -207,6 +207,27 @@ defmodule StartTest do
     assert Process.info(self(), :messages) == {:messages, []}
   end
 
+  @tag :tmp_dir
+  test "options that a third party's plugin rejects fail the start", %{tmp_dir: directory} do
+    source = System.fetch_env!("GUIDE_SOURCE")
+    plugin = Path.join(System.tmp_dir!(), "third-party/libstrategy_c.so")
+    File.mkdir_p!(Path.dirname(plugin))
+    inputs = ["-I#{source}/crates/cluster-sdk/include", "#{source}/examples/strategy-c/machines.c"]
+    {_, 0} = System.cmd("cc", ~w(-fPIC -shared -pthread -o) ++ [plugin | inputs])
+
+    list = Path.join(directory, "machines")
+    File.write!(list, "b@127.0.0.1")
+
+    options =
+      &[plugin_directory: Path.dirname(plugin), topologies: [shop: [strategy: "machines", config: &1]]]
+
+    assert {:error, {%ArgumentError{message: message}, _}} = ClusterHost.start_link(options.(flie: list))
+    assert message =~ "topologies.shop.config"
+
+    a = start_clustered("a", options.(file: list))
+    wait_until(fn -> others(a) == [:"b@127.0.0.1"] end)
+  end
+
   test "the error of an application is readable" do
     a = start("a")
     child = ClusterHost.child_spec(topologies: [shop: [strategy: "gosip"]])

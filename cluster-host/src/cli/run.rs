@@ -79,8 +79,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         let mut registry = args.directory.scan(&directories, args.config.as_deref())?;
         let mut prepared = match start {
             Some(StartMessage { check: true, settings, .. }) => {
-                let errors = stdio::start::load(&settings, &mut registry).err();
-                stdio::start::send_errors(&errors.unwrap_or_default())?;
+                stdio::start::check(&settings, &mut registry)?;
                 return Ok(Exit::Success);
             }
             start => prepare(args, service?, start, registry)?,

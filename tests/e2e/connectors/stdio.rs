@@ -228,6 +228,23 @@ fn a_check_leaves_out_optional_options_that_cause_errors() {
 }
 
 #[test]
+fn options_that_a_third_party_rejects_fail_a_check_but_not_a_start() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let mut first = start_message(&json!([]));
+    first["config"]["topologies"]["t"]["config"]["ndoes"] = json!([]);
+    let mut restarted = Parent::start(&plugins, &first);
+    restarted.send(&json!({ "type": "ping" }));
+    restarted.next("pong");
+
+    first["check"] = json!(true);
+    let errors = Parent::start(&plugins, &first).next("checked")["errors"].take();
+    assert!(errors[0].as_str().unwrap().starts_with("topologies.t.config.ndoes: unknown key"), "{errors}");
+
+    first["optional"] = json!([["topologies", "t", "config", "ndoes"]]);
+    assert_eq!(Parent::start(&plugins, &first).next("checked")["errors"], json!([]));
+}
+
+#[test]
 fn a_secret_that_is_an_unexpanded_variable_is_refused() {
     let plugins = Plugins::with(&[FAULTY]);
     let config = json!({ "secret": "${CLUSTER_SECRET}" });

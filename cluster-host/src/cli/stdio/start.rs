@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use crate::config::{self, Diagnostic, LoadedConfig};
+use crate::config::{self, Diagnostic, DiagnosticOrigin, LoadedConfig};
 
 /// How long to wait for replies to `gossip`'s first heartbeat. In a small cluster, they all arrive within this time.
 const HEARTBEAT_ANSWERS: Duration = Duration::from_millis(100);
@@ -49,16 +49,8 @@ pub(in crate::cli) fn load(
     let mut ignored = Vec::new();
     // Parsing stops at the first error, so one pass is not enough.
     loop {
-        let errors = match config::check_json(config.clone(), registry) {
-            Ok(mut loaded) => {
-                loaded.config.is_parent_erlang = erlang;
-                for (option, details) in ignored {
-                    warn!(%option, %details, "option is ignored");
-                }
-                return Ok(loaded);
-            }
-            Err(errors) => errors,
-        };
+        let result = config::check_json(config.clone(), registry);
+        let errors = mistakes(&result);
         let within = |path: String| errors.iter().find(|error| error.is_within(&path));
         // An error that involves two options carries only one of their paths.
         let is_direct = optional.iter().any(|option| within(option.text()).is_some());
@@ -72,15 +64,33 @@ pub(in crate::cli) fn load(
             false
         });
         if optional.len() == count {
-            return Err(errors);
+            let mut loaded = result?;
+            loaded.config.is_parent_erlang = erlang;
+            for (option, details) in ignored {
+                warn!(%option, %details, "option is ignored");
+            }
+            return Ok(loaded);
         }
     }
 }
 
 /// Sends the `checked` message with a configuration's errors.
-pub(in crate::cli) fn send_errors(errors: &[Diagnostic]) -> std::io::Result<()> {
-    let errors: Vec<_> = errors.iter().map(without_file).collect();
+pub(in crate::cli) fn check(settings: &Settings, registry: &mut PluginRegistry) -> std::io::Result<()> {
+    let errors: Vec<_> = mistakes(&load(settings, registry)).into_iter().map(without_file).collect();
     send(&json!({ "type": "checked", "errors": errors }))
+}
+
+/// Returns the errors in the parent process's options.
+///
+/// A daemon starts even if a third party's plugin rejects its options, so that it can restart after that plugin was
+/// upgraded. But a parent process ships its plugins together with their options, so there, a mismatch is a mistake.
+fn mistakes(result: &Result<LoadedConfig, Vec<Diagnostic>>) -> Vec<&Diagnostic> {
+    match result {
+        Ok(loaded) => {
+            loaded.plugin_errors.iter().filter(|it| it.origin == DiagnosticOrigin::Config).collect()
+        }
+        Err(errors) => errors.iter().collect(),
+    }
 }
 
 fn without_file(error: &Diagnostic) -> String {
