@@ -202,8 +202,9 @@ impl<'a> Selected<'a> {
     /// The endpoints are [`Unknown`].
     pub fn count(snapshot: &Snapshot, service: &str, now: Instant) -> Result<EndpointCount, Unknown> {
         let instances = Instances::Service { name: service, tag: None };
-        // A member that is up has no outage, so only an unconfirmed one could be stale.
+        // The census counts the members that are up. They have no outage, so only an unconfirmed one could be stale.
         if snapshot.unconfirmed.is_empty()
+            && snapshot.reach.unconnected.is_empty()
             && let Some(steady) = SteadyState::new(snapshot, instances, now)
         {
             let has_local = snapshot.local().is_some_and(|local| steady.addresses(local).is_some());
@@ -353,6 +354,7 @@ impl<'a> Selected<'a> {
             .chain(old.unconfirmed.differences(&new.unconfirmed))
             .chain(differences(&old.reach.outages, &new.reach.outages))
             .chain(old.reach.contested.differences(&new.reach.contested))
+            .chain(old.reach.unconnected.differences(&new.reach.unconnected))
             .chain(old.reach.last_resort.differences(&new.reach.last_resort));
         Some(changed)
     }
@@ -495,7 +497,7 @@ impl<'a, 'q> Criteria<'a, 'q> {
     /// Whether an instance is one of those that are chosen whenever there are any.
     fn is_first_choice(self, member: &Member) -> bool {
         let is_peer = !matches!(self.instances, Instances::Service { .. }) && member.answers();
-        is_peer || (member.is_up() && self.snapshot.reach.outage(member).is_none() && self.is_wanted(member))
+        is_peer || (self.snapshot.reach.serves(member) && self.is_wanted(member))
     }
 
     /// Whether an instance has the query's tag or role.
@@ -523,7 +525,7 @@ impl<'a> Groups<'a> {
         match reach.outage(member) {
             None if reach.last_resort.contains(&member.name) => self.terminating.push(member),
             Some(outage) if outage.kind == OutageKind::Recovering => self.recovering.push(member),
-            Some(outage) if member.has_been_up() => self.lost.push((member, outage)),
+            Some(outage) if reach.has_served(member) => self.lost.push((member, outage)),
             _ => {}
         }
     }
@@ -609,7 +611,7 @@ impl<'a> Instances<'a> {
     ///
     /// It is one if any instance has it configured, even if none holds it. Otherwise, a leftover tag would act as a primary.
     ///
-    /// A name that no instance has also counts as a role, once any of them has been up. Its holder may have just given it
+    /// A name that no instance has also counts as a role, once any of them has served. Its holder may have just given it
     /// up, as a primary does when it's cut off. Treating it as a tag could yield an error, and proxies would then keep the
     /// former holder.
     fn is_role(self, snapshot: &Snapshot) -> bool {
@@ -617,7 +619,8 @@ impl<'a> Instances<'a> {
         self.tag().is_some()
             && (is_listed_in(ROLES_ATTRIBUTE)
                 || is_listed_in(INACTIVE_ROLES_ATTRIBUTE)
-                || (!is_listed_in(TAGS_ATTRIBUTE) && self.members(snapshot).any(Member::has_been_up)))
+                || (!is_listed_in(TAGS_ATTRIBUTE)
+                    && self.members(snapshot).any(|it| snapshot.reach.has_served(it))))
     }
 
     fn is_named(self, topology: &TopologyName) -> bool {

@@ -34,6 +34,9 @@ pub struct Reach {
     pub(crate) contested: NameSet,
     /// Members that their source reports as terminating, but that still serve.
     pub(crate) last_resort: NameSet,
+    /// Members that lack only an Erlang connection to be up, or that did until their outage. See
+    /// [`serves`](Self::serves).
+    pub(crate) unconnected: NameSet,
     /// Members that no source lists as serving.
     pub(crate) idle: NameSet,
     /// See [`Snapshot::is_local_serving`](crate::Snapshot::is_local_serving).
@@ -82,6 +85,17 @@ pub(crate) enum OutageKind {
 impl Reach {
     pub(crate) fn outage(&self, member: &Member) -> Option<Outage> {
         self.outages.get(&member.name).copied()
+    }
+
+    /// Whether a member is fit for requests. Calling a service takes no Erlang connection, and a node with another cookie
+    /// or runtime never gets one, so such a member serves without being up.
+    pub(crate) fn serves(&self, member: &Member) -> bool {
+        (member.is_up() || self.unconnected.contains(&member.name)) && self.outage(member).is_none()
+    }
+
+    /// Whether a member [serves](Self::serves), or is known to have done so.
+    pub(crate) fn has_served(&self, member: &Member) -> bool {
+        member.has_been_up() || self.unconnected.contains(&member.name)
     }
 
     /// Whether contact is so new that more members may be about to answer.

@@ -83,6 +83,18 @@ defmodule ServicesTest do
     refute web.name in Keyword.values(events(a))
   end
 
+  test "an application with another cookie is an endpoint while it serves" do
+    a = start_clustered("a", @cluster)
+    b = start("b")
+    call(b, :erlang, :set_cookie, [:another])
+    start_child(b, ClusterHost.child_spec(@cluster ++ [node: [service: "billing", port: 4001]]))
+    wait_for_endpoints(a, "billing", [4001])
+    assert %{state: :discovered} = member(a, b)
+
+    :ok = call(b, ClusterHost, :drain, [])
+    wait_for_endpoints(a, "billing", [])
+  end
+
   test "endpoints come from ETS, can be narrowed, and can be watched", %{tmp_dir: directory} do
     a = start_clustered("a", @cluster ++ [name: Shop.Cluster, node: [attributes: [zone: "eu"]]])
     near = start_web(directory, 8001, "eu")

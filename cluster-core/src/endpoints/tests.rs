@@ -63,9 +63,20 @@ impl Daemon {
         daemon
     }
 
+    /// Returns a daemon whose connector only reaches the service `w`, as if `d` had another cookie.
+    fn half_connected(connector: &str) -> Self {
+        let mut daemon = Self::start(None, Snapshot::default(), start_time());
+        daemon.connect_by(connector, "w3 w4").list().answer(ALL).wait(100);
+        daemon
+    }
+
     fn restart(&mut self) -> &mut Self {
         *self = Self::start(None, self.membership.snapshot(), self.now);
         self
+    }
+
+    fn restart_with_erlang(&mut self) -> &mut Self {
+        self.restart().connect_by("erlang", "w3 w4")
     }
 
     fn list(&mut self) -> &mut Self {
@@ -76,17 +87,21 @@ impl Daemon {
 
     /// Gives the topology a connector, which is connected to these nodes.
     fn connect(&mut self, nodes: &str) -> &mut Self {
+        self.connect_by("tcp", nodes)
+    }
+
+    fn connect_by(&mut self, connector: &str, nodes: &str) -> &mut Self {
         let id = ConnectorId(1);
         self.membership.add_connector(ConnectorSpec {
             id,
-            name: "tcp".into(),
+            name: connector.into(),
             uses_addresses: true,
             uses_attributes: Vec::new(),
             connections_persist: false,
             disconnects_dead_nodes: false,
             keeps_unreachable: false,
             ends_with_node: false,
-            is_erlang: false,
+            is_erlang: connector == "erlang",
             dials_max: 16,
             deadline: Duration::from_secs(5),
             retry: Backoff::CONNECT,
@@ -432,6 +447,75 @@ fn a_member_keeps_its_role_after_a_rival_claim_only_if_it_answers() {
     assert_eq!(daemon.membership.take_confirmations(), [name("d1")]);
     daemon.describe(with_role("d1", "replica")).check("replica.d", "1 2");
     assert_eq!(daemon.membership.take_confirmations(), []);
+}
+
+#[test]
+fn an_instance_needs_no_erlang_connection_but_any_other() {
+    let mut daemon = Daemon::half_connected("erlang");
+    daemon.check("d", "1 2").check("w", "3 4");
+    assert!(!daemon.membership.snapshot().members[&name("d1")].is_up());
+
+    Daemon::half_connected("tcp").check("d", "").check("w", "3 4");
+}
+
+#[test]
+fn an_unconnected_instance_is_an_endpoint_just_as_for_a_watcher() {
+    type Step = fn(&mut Daemon) -> &mut Daemon;
+    let steps: [(Step, &str); 11] = [
+        (|it| it.describe(node("d1").with_not_ready()), "2"),
+        (|it| it.describe(node("d1").with_failure("its check fails")), "2"),
+        (|it| it.describe(node("d1").with_leaving()), "2"),
+        (|it| it.answer("d1"), "1 2"),
+        (|it| it.list_pods("d1! d2 w3 w4"), "2"),
+        (|it| it.list_pods("d1! d2! w3 w4"), "1 2"),
+        (|it| it.list().lose("d1", Stopped), "2"),
+        (|it| it.lose("d2", Frozen), "2 stale"),
+        (|it| it.wait(31), ""),
+        (|it| it.answer("d1 d2").wait(10), "1 2"),
+        (|it| it.lose(ALL, Unreachable).wait(200), "1 2 stale"),
+    ];
+    for mut daemon in [Daemon::formed(None), Daemon::half_connected("erlang")] {
+        for (step, expected) in steps {
+            step(&mut daemon).check("d", expected);
+        }
+    }
+}
+
+#[test]
+fn an_instance_that_loses_its_erlang_connection_is_no_endpoint_although_it_answers() {
+    let mut daemon = Daemon::half_connected("erlang");
+    let lost = ConnectorInput::Changed { generation: 0, node: name("w3"), state: Err("closed".into()) };
+    daemon.membership.handle_connector(ConnectorId(1), lost, daemon.now);
+    daemon.check("w", "4").answer("w3").wait(100).check("w", "4");
+}
+
+#[test]
+fn an_unconnected_instance_contests_a_role_once() {
+    let mut daemon = Daemon::half_connected("erlang");
+    daemon.describe(with_role("d1", "primary")).check("primary.d", "1");
+    daemon.describe(with_role("d2", "primary")).check("primary.d", "2");
+    assert_eq!(daemon.membership.take_confirmations(), [name("d1")]);
+
+    daemon.describe(with_role("d1", "primary")).check("primary.d", "1 2");
+    assert_eq!(daemon.membership.take_confirmations(), []);
+    daemon.lose("d1 d2", Unreachable).check("primary.d", "");
+}
+
+#[test]
+fn a_restart_neither_drops_a_living_unconnected_instance_nor_revives_a_dead_one() {
+    let mut daemon = Daemon::half_connected("erlang");
+    daemon.restart_with_erlang().list().answer("w3 w4").check("d", "1 2 stale");
+    daemon.answer("d1 d2").wait(10).check("d", "1 2");
+
+    daemon.lose("d1 d2", Unreachable).wait(100).check("d", "");
+    daemon.restart_with_erlang().list().answer("w3 w4").wait(10).check("d", "");
+}
+
+#[test]
+fn an_unconnected_instance_stays_unready_through_a_restart() {
+    let mut daemon = Daemon::half_connected("erlang");
+    daemon.describe(node("d1").with_not_ready()).check("d", "2");
+    daemon.restart_with_erlang().list().answer("w3 w4").check("d", "2 stale");
 }
 
 #[test]

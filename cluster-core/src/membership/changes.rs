@@ -312,7 +312,17 @@ impl Membership {
         let evidence = local.map(|local| self.local_evidence(local)).or_else(|| self.evidence(node));
         let decision = evidence.as_ref().map(decide);
         let known = evidence.as_ref().zip(decision.as_ref());
-        let depends_on_heartbeats = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
+
+        // The member's state follows `decision`, and its standing as an endpoint `as_endpoint`.
+        let is_up = decision.as_ref().is_some_and(|it| it.state == MemberState::Up);
+        let unconnected = if is_up { None } else { self.unconnected_evidence(node).as_ref().map(decide) };
+        let as_endpoint = unconnected.as_ref().or(decision.as_ref());
+        let serves = as_endpoint.is_some_and(|it| it.state == MemberState::Up);
+        let outage = as_endpoint.and_then(|it| it.outage);
+        let is_last_resort = as_endpoint.is_some_and(|it| it.is_last_resort);
+        let has_served_until_now = self.members.get(node).is_some_and(|old| self.overview.reach.serves(old));
+
+        let depends_on_heartbeats = evidence.as_ref().is_some_and(|it| needs_heartbeats(it, serves));
 
         // A member that is up only because of the saved state is unconfirmed, and so is the local node until its roles
         // have been checked.
@@ -328,7 +338,7 @@ impl Membership {
         self.overview.unconfirmed.set(node, is_unconfirmed);
         self.overview.unwatched.set(node, is_unwatched && !is_unconfirmed);
 
-        let is_last_resort = decision.as_ref().is_some_and(|it| it.is_last_resort);
+        self.overview.reach.unconnected.set(node, unconnected.is_some() && (serves || outage.is_some()));
         self.overview.reach.last_resort.set(node, is_last_resort);
         self.overview.reach.idle.set(node, decision.as_ref().is_some_and(|it| it.is_idle));
 
@@ -343,7 +353,6 @@ impl Membership {
 
         // Reaching its own node tells the daemon nothing about the network.
         let contact = if local.is_some() { None } else { decision.as_ref().and_then(|it| it.contact) };
-        let outage = decision.as_ref().and_then(|decision| decision.outage);
         let member = decision.map(|decision| self.member(node, decision, now.wall));
         let standing = Standing {
             contact,
@@ -358,10 +367,10 @@ impl Membership {
         self.overview.reach.undescribed.set(node, is_new && outage.is_some());
         match &member {
             // A connection keeps the member serving, but without its daemon, nobody checks its roles or withdraws them.
-            Some(member) if (member.is_up() || is_last_resort) && has_lost_daemon => {
+            Some(_) if (serves || is_last_resort) && has_lost_daemon => {
                 self.overview.reach.contested.set(node, true);
             }
-            Some(member) if member.is_up() => self.contest_roles(member),
+            Some(member) if serves => self.contest_roles(member, has_served_until_now),
             Some(_) => {}
             None => self.overview.reach.contested.set(node, false),
         }
@@ -397,14 +406,14 @@ impl Membership {
     ///
     /// A member stays `up` for a few seconds while its daemon restarts, and can't withdraw a role in that time. One whose
     /// daemon runs answers at once, so a role that several instances share is not affected.
-    fn contest_roles(&mut self, claimant: &Member) {
+    fn contest_roles(&mut self, claimant: &Member, has_served_until_now: bool) {
         // Only the failure detector can get a confirmation.
         if !self.topologies.values().any(|topology| topology.spec.uses_failure_detector) {
             return;
         }
 
         let service = claimant.attributes.get(SERVICE_ATTRIBUTE);
-        let old = self.members.get(&claimant.name).filter(|old| old.is_up());
+        let old = if has_served_until_now { self.members.get(&claimant.name) } else { None };
         for role in claimant.attributes.list(ROLES_ATTRIBUTE) {
             if old.is_some_and(|old| old.attributes.lists(ROLES_ATTRIBUTE, role)) {
                 continue;
@@ -515,13 +524,11 @@ fn is_impaired(record: &Record) -> bool {
 ///
 /// A member that has never answered counts even while it is down. Otherwise the first node to report it would let its
 /// heartbeats slow down, and so stretch the timeout on all the other nodes.
-fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
+fn needs_heartbeats(evidence: &Evidence<'_>, serves: bool) -> bool {
     evidence.sources.iter().any(|source| source.claim == Claim::Heartbeat)
         && match evidence.probe {
             ProbeStatus::Disabled | ProbeStatus::Unanswered => true,
-            ProbeStatus::UnansweredSinceRestart | ProbeStatus::Dead { .. } => {
-                decision.state == MemberState::Up
-            }
+            ProbeStatus::UnansweredSinceRestart | ProbeStatus::Dead { .. } => serves,
             ProbeStatus::Pending | ProbeStatus::Alive { .. } => false,
         }
 }

@@ -63,7 +63,10 @@ impl Overview {
 
         for member in members {
             overview.remote.lost.set(&member.name, true);
-            if member.state == MemberState::Down {
+            // A member can serve without ever being up. We only know when it was discovered, so its outage may seem older.
+            let has_died_unconnected =
+                member.state == MemberState::Discovered && member.evidence.liveness.is_some();
+            if member.state == MemberState::Down || has_died_unconnected {
                 // The first decision about the member replaces the kind and the place.
                 let since = now.instant_at(member.since);
                 let outage = Outage {
