@@ -163,7 +163,8 @@ pub(super) struct Context<'a> {
 /// can't drift from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct IndexKeys {
-    /// When the connection to an unreachable machine is due to close. That goes ahead of all other operations.
+    /// When the connection to an unreachable machine is due to close, or a dropped node's machine to be checked. That goes
+    /// ahead of all other operations, and continues while the local node is leaving.
     pub(super) urgent: Option<Instant>,
     /// When the first operation is due. First attempts have priority over retries.
     pub(super) first: Option<Instant>,
@@ -626,12 +627,13 @@ impl Connection {
             _ => None,
         };
 
-        let is_urgent = self.is_presumed_dead();
+        // All that can be due for an open connection is a check of its machine.
+        let is_urgent = self.state == State::Up || (self.failures == 0 && self.is_presumed_dead());
         IndexKeys {
-            urgent: if self.failures == 0 && is_urgent { due } else { None },
+            urgent: if is_urgent { due } else { None },
             // First attempts and retries go in separate queues, so that dead nodes can't hold up new ones.
             first: if self.failures == 0 && !is_urgent { due } else { None },
-            retry: if self.failures > 0 { due } else { None },
+            retry: if self.failures > 0 && !is_urgent { due } else { None },
             timeout: self.timeout(),
             in_flight: self.in_flight.map(|(id, _)| id),
             is_unmanaged: self.is_up() && self.ownership != Ownership::Managed,

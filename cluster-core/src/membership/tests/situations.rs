@@ -70,6 +70,18 @@ fn a_machine_dies_after_its_source_has_dropped_it() {
 }
 
 #[test]
+fn a_draining_node_closes_its_connection_to_a_dropped_dead_machine_and_dials_nothing() {
+    let mut cluster = Scenario::with(Beam, "a b");
+    cluster.set_local("me!");
+    cluster.dialled.clear();
+    cluster.dead.insert("b".into());
+    cluster.list("a c");
+    cluster.wait(2);
+    assert!(cluster.is_connected("a") && !cluster.is_connected("b"));
+    assert!(cluster.dialled.is_empty());
+}
+
+#[test]
 fn a_machine_dies_while_its_source_fails_or_is_empty() {
     let faults: [fn(&mut Scenario); 4] = [
         |it| it.fail("timeout"),
