@@ -15,8 +15,8 @@ metadata:
   name: shop-nodes
 spec:
   clusterIP: None
-  # If a pod waits for the others before it's ready, as with `await_members`, add:
-  # publishNotReadyAddresses: true
+  # Otherwise, pods that wait for each other before they're ready would never meet.
+  publishNotReadyAddresses: true
   selector: { app: shop }
   ports:
   - { name: epmd, port: 4369 }

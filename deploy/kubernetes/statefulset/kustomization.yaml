@@ -15,7 +15,3 @@ patches:
     - op: add
       path: /spec/template/spec/containers/0/env/-
       value: { name: NODE_NAME_MODE, value: hostname }
-# A pod has to join before it is ready, so its name must resolve before then.
-- target: { kind: Service, name: shop-nodes }
-  patch: |
-    - { op: add, path: /spec/publishNotReadyAddresses, value: true }

@@ -50,6 +50,14 @@ fn the_role_is_the_same_everywhere() {
     }
 }
 
+/// Nobody dials an unready pod, so pods that wait for each other before they're ready would never meet.
+#[test]
+fn only_the_headless_service_publishes_unready_pods() {
+    let services = documents(&fs::read_to_string(root().join("service.yaml")).unwrap());
+    let publishing = services.iter().filter(|it| it["spec"]["publishNotReadyAddresses"] == true);
+    assert_eq!(Vec::from_iter(publishing.map(|it| &it["metadata"]["name"])), ["shop-nodes"]);
+}
+
 #[test]
 fn the_config_files_are_valid() {
     let plugins = Plugins::with(&[K8S]);

@@ -46,7 +46,6 @@ def pods_that_await_each_other_get_through_a_cold_start(cluster):
     """As in the guide's "Wait for the other pods"."""
     options = 'readiness: true, node: [service: "shop", port: 4000],'
     cluster.edit("runtime.exs", "failure_detector: true,", f"failure_detector: true, {options}")
-    cluster.edit("service.yaml", "# publishNotReadyAddresses", "publishNotReadyAddresses")
 
     pods = deploy(cluster)
     wait_for_mesh(cluster, pods)
@@ -79,7 +78,11 @@ def rollout_without_permission_stops(cluster):
         cluster.kubectl("delete", "rolebinding", "shop-discovery")
         cluster.kubectl("rollout", "restart", "deployment/shop")
         assert_rollout_stops(cluster, "shop", old_pods, "denied")
-        wait_for_mesh(cluster, old_pods)
+
+        # The old pods may connect the stuck one too, because their watches outlast the permission.
+        names = {f"shop@{pod.address}" for pod in old_pods}
+        for pod in old_pods:
+            assert connected_nodes(pod) >= names - {f"shop@{pod.address}"}
 
         # With the permission back, the rollout continues by itself.
         cluster.apply(".")
