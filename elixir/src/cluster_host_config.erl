@@ -278,7 +278,14 @@ priv_directory() ->
 
 
 %% Returns the settings in the first message, for the current name and cookie of this node.
--spec start_message(map()) -> #{protocols := [pos_integer()], erlang := true, config := map(), optional := [path()]}.
+-spec start_message(map()) ->
+          #{
+            protocols := [pos_integer()],
+            erlang := true,
+            ignore_sigterm := true,
+            config := map(),
+            optional := [path()]
+           }.
 start_message(Options) ->
     Running = running(Options),
     Detector = failure_detector(Options),
@@ -290,6 +297,7 @@ start_message(Options) ->
     #{
       protocols => ?PROTOCOLS,
       erlang => true,
+      ignore_sigterm => true,
       config => value([], Config),
       optional => [ [topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths ]
      }.

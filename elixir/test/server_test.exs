@@ -88,6 +88,16 @@ defmodule ServerTest do
     assert call(c, ClusterHost, :await_members, [3, 60_000]) == :ok
   end
 
+  test "the daemon outlasts the SIGTERM that systemd sends to the whole service", %{options: options} do
+    a = start_clustered("a", options ++ [start_timeout: 600_000])
+    signalled = daemon(a)
+    {_, 0} = System.cmd("kill", ["-TERM", "#{signalled}"])
+
+    start_clustered("b", options)
+    assert call(a, ClusterHost, :await_members, [2, 60_000]) == :ok
+    assert daemon(a) == signalled
+  end
+
   test "a cluster-host that hangs is replaced", %{options: options} do
     [a, b] = start_two(options)
     follow(a)

@@ -145,6 +145,8 @@ struct Prepared {
     derived_address: Option<DerivedAddress>,
     /// The table in `[services]` that the daemon runs.
     service: Option<String>,
+    /// See [`StartMessage::ignore_sigterm`].
+    ignores_sigterm: bool,
     /// Present with `--stdio`.
     parent_setup: Option<Setup>,
 }
@@ -202,6 +204,7 @@ fn prepare(
     if let Some(file) = &args.config {
         builder = builder.reload_from(file);
     }
+    let ignores_sigterm = start.as_ref().is_some_and(|start| start.ignore_sigterm);
     let mut parent_setup = None;
     builder = match start {
         Some(StartMessage { settings, incarnation, members, update, ready, .. }) => {
@@ -212,7 +215,16 @@ fn prepare(
         }
         None => builder.sidecar(hold_paths),
     };
-    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service, parent_setup })
+    Ok(Prepared {
+        builder,
+        addresses,
+        watch,
+        has_own_connections,
+        derived_address,
+        service,
+        ignores_sigterm,
+        parent_setup,
+    })
 }
 
 /// Detects a config file that was copied for a second service but still describes the first.
@@ -340,6 +352,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
         has_own_connections,
         derived_address,
         service,
+        ignores_sigterm,
         parent_setup,
     } = prepared;
     let host = builder.start()?;
@@ -388,7 +401,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
             // During system shutdown, SIGTERM comes right after SIGQUIT.
             biased;
             _ = quit.recv() => break ("SIGQUIT", true, Exit::Success),
-            _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
+            _ = terminate.recv(), if !ignores_sigterm => break ("SIGTERM", false, Exit::Success),
             _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
             Some(()) = &mut moved => break ("another address", true, Exit::Negative),
             part = host.wait_failed() => {

@@ -63,6 +63,10 @@ pub(super) struct StartMessage {
     pub(super) update: NodeUpdate,
     /// Whether the application starts out ready, as it does by default.
     pub(super) ready: Option<bool>,
+    /// Whether to leave SIGTERM to the parent process. systemd sends it to all of a service's processes at once, but the
+    /// parent process needs the daemon until it has finished its own work.
+    #[serde(default)]
+    pub(super) ignore_sigterm: bool,
     /// Keys from a newer version.
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, fs, io::Write as _, path::Path, process::ChildStdin};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::{Process, tied, wait_until};
 
@@ -149,6 +150,27 @@ fn the_daemon_continues_after_a_crash_and_ends_with_its_parent_process() {
     let Parent { daemon, stdin, .. } = parent;
     drop(stdin);
     assert!(daemon.wait().success());
+}
+
+#[test]
+fn sigterm_ends_the_daemon_unless_the_parent_process_opts_out() {
+    let (plugins, mut first) = (Plugins::with(&[FAULTY]), start_message(&json!([])));
+    let terminate = |first: &Value| {
+        let mut parent = Parent::start(&plugins, first);
+        parent.next("resync");
+        parent.daemon.signal(Signal::TERM);
+        parent
+    };
+    assert!(terminate(&first).daemon.wait().success());
+
+    first["ignore_sigterm"] = json!(true);
+    let mut parent = terminate(&first);
+    parent.send(&json!({ "type": "ping" }));
+    parent.next("pong");
+    parent.send(&json!({ "type": "leave" }));
+    assert!(parent.daemon.wait().success());
+    let log = parent.daemon.log();
+    assert!(log.contains("the local node leaves") && !log.contains("SIGTERM"), "{log}");
 }
 
 #[test]
