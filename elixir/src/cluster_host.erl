@@ -76,7 +76,7 @@
 -define(UNANSWERED_TICKS_MAX, 10).
 %% After this number, its last status of `disconnect_after` is out of date.
 -define(STATUS_TICKS_MAX, 3).
-%% After this number, a whole interval has passed without an answer, and no caller waits for its first endpoints.
+%% After this number, a whole interval has passed without an answer, and its endpoints are out of date.
 -define(ENDPOINTS_TICKS_MAX, 2).
 %% How long `await_members` gives the supervisor to replace a server that has ended. Without one, the caller exits.
 -define(SERVER_RESTART_MS, 50).
@@ -629,7 +629,7 @@ start(#state{members = Members} = State) ->
         cluster_host_keep_alive:start(Port),
         watch_for_outages(Port, Options),
         send_visible_nodes([], Started#state{port = Port}),
-        lists:foreach(fun(Watch) -> send_to(Port, Watch) end, cluster_host_endpoints:messages()),
+        watch_endpoints(Port),
         Started#state{port = Port}
     catch
         error:Reason when is_atom(Reason) ->
@@ -644,6 +644,11 @@ start(#state{members = Members} = State) ->
 %% is optional, and gets events only if it's loaded.
 load_modules() ->
     lists:foreach(fun code:ensure_loaded/1, [dist_util, telemetry, cluster_host_event]).
+
+
+-spec watch_endpoints(port()) -> ok.
+watch_endpoints(Port) ->
+    lists:foreach(fun(Watch) -> send_to(Port, Watch) end, cluster_host_endpoints:messages()).
 
 
 readiness(State) ->
@@ -747,11 +752,12 @@ check_answers(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = St
     restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
 check_answers(#state{unanswered_ticks = Ticks} = State) ->
     send(#{type => ping}, State),
-    case Ticks + 1 of
-        ?ENDPOINTS_TICKS_MAX -> cluster_host_endpoints:give_up(?NOT_ANSWERING);
-        _ -> ok
+    Waiting = State#state{unanswered_ticks = Ticks + 1},
+    case absence(Waiting) of
+        nil -> ok;
+        Absence -> cluster_host_endpoints:expire(Absence)
     end,
-    State#state{unanswered_ticks = Ticks + 1}.
+    Waiting.
 
 
 %% Returns why the process won't answer a new query soon, or `nil`.
@@ -807,6 +813,11 @@ handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Te
     IsNoise orelse ?LOG(Severity, "cluster-host: ~ts", [Text], log_metadata(Node, State)),
     State;
 handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
+    %% The process only sends changes, so it has to be asked for the endpoints that expired while it didn't answer.
+    case absence(State) of
+        nil -> ok;
+        _ -> watch_endpoints(State#state.port)
+    end,
     set_obstacles(Message, State#state{unanswered_ticks = 0});
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
     Hint =

@@ -5,7 +5,7 @@
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([handle_call/3, handle_message/1, handle_down/1, messages/0, give_up/1, expire/1]).
+-export([handle_call/3, handle_message/1, handle_down/1, messages/0, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -179,7 +179,7 @@ handle_down(Pid) ->
     lists:foreach(Remove, Watched).
 
 
-%% Returns the messages that make a new cluster-host watch all queries.
+%% Returns the messages that make cluster-host watch all queries, and send their current results.
 -spec messages() -> [map()].
 messages() ->
     [ message(Query) || [Query] <- ets:match(own_table(), {'$1', '_', '_', '_'}) ].
@@ -189,15 +189,7 @@ message({Service, Parameters}) ->
     #{type => watch, service => Service, parameters => Parameters}.
 
 
-%% Ends the wait for first results, because cluster-host doesn't answer. If it does later, its results replace this one.
--spec give_up(binary()) -> ok.
-give_up(Absence) ->
-    Table = own_table(),
-    GiveUp = fun(Row) -> store(Table, Row, first_result(Absence)) end,
-    lists:foreach(GiveUp, ets:match_object(Table, {'_', pending, '_', '_'})).
-
-
-%% Marks the results as out of date, because cluster-host has stopped for this reason.
+%% Marks the results as out of date, because cluster-host has stopped or doesn't answer.
 -spec expire(binary()) -> ok.
 expire(Absence) ->
     Table = own_table(),

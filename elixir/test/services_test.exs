@@ -169,6 +169,29 @@ defmodule ServicesTest do
     assert daemon(a) == frozen
   end
 
+  test "a frozen daemon's endpoints expire, and are current again when it continues", %{tmp_dir: directory} do
+    a = start_clustered("a", @cluster)
+    start_web(directory, 8001, "eu")
+    wait_for_endpoints(a, "web", [8001])
+    wait_for_endpoints(a, "web", [tag: :primary], [])
+    frozen = daemon(a)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
+
+    # A daemon that was killed for hanging would give another text.
+    role = fn -> call(a, ClusterHost, :endpoints, ["web", [tag: :primary]]) end
+    assert {:error, {:unknown, text}} = wait_until(fn -> with {:ok, _} <- role.(), do: nil end)
+    assert text =~ "it is started again if this lasts"
+
+    wait_until(fn ->
+      match?({:ok, %{stale: true, endpoints: [_]}}, call(a, ClusterHost, :endpoints, ["web"]))
+    end)
+
+    {_, 0} = System.cmd("kill", ["-CONT", "#{frozen}"])
+    wait_for_endpoints(a, "web", [8001])
+    wait_for_endpoints(a, "web", [tag: :primary], [])
+    assert daemon(a) == frozen
+  end
+
   test "a service's nodes find each other while unready, and are endpoints only while ready", %{
     tmp_dir: directory
   } do

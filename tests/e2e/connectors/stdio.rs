@@ -205,6 +205,40 @@ fn no_command_is_left_when_the_parent_process_ends() {
     wait_until("the end of the command", || !Path::new("/proc").join(process.trim()).exists());
 }
 
+/// Starts a daemon whose own node is the only instance of `shop`.
+fn start_shop(plugins: &Plugins) -> Parent {
+    let config = json!({ "node": { "name": SELF, "service": "shop", "attributes": { "version": "0" } } });
+    Parent::start(plugins, &json!({ "config": config, "incarnation": 17 }))
+}
+
+impl Parent {
+    fn set_version(&mut self, version: &str) {
+        self.send(&json!({ "type": "update", "update": { "attributes": { "version": version } } }));
+        assert_eq!(self.next("updated")["error"], Value::Null);
+    }
+
+    /// Returns the version in the next list of endpoints.
+    #[track_caller]
+    fn next_version(&mut self) -> Value {
+        self.next("endpoints")["list"]["endpoints"][0]["attributes"]["version"].take()
+    }
+}
+
+#[test]
+fn a_repeated_watch_is_answered_again_and_replaces_the_first() {
+    let plugins = Plugins::with(&[]);
+    let mut parent = start_shop(&plugins);
+    parent.next("started");
+    for _ in 0..3 {
+        parent.send(&json!({ "type": "watch", "service": "shop" }));
+        assert_eq!(parent.next_version(), "0");
+    }
+    for version in ["1", "2", "3"] {
+        parent.set_version(version);
+        assert_eq!(parent.next_version(), version);
+    }
+}
+
 /// Returns the last state of a member.
 fn member(parent: &Parent, name: &str) -> Value {
     let log = parent.daemon.log();

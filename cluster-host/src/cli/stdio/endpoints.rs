@@ -1,6 +1,6 @@
 //! Sends the parent process the endpoints that it has asked for, and each change to them.
 
-use std::{io, thread};
+use std::{collections::HashMap, io, thread};
 
 use cluster_core::{Endpoints, ServiceQuery, Unknown};
 use cluster_loader::connectors::stdio::send;
@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, sync::mpsc};
 use crate::host::HostHandle;
 
 /// A `watch` message. Each answer repeats it, so that the parent process can tell its queries apart.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Query {
     service: String,
     /// The parameters of `/v1/endpoints`.
@@ -42,14 +42,21 @@ enum Outcome {
 
 /// Starts the thread that sends the answers. While the parent process doesn't read, it skips to the latest ones.
 pub(super) fn start(runtime: Handle, host: HostHandle) -> io::Result<mpsc::UnboundedSender<Query>> {
-    let (sender, mut queries) = mpsc::unbounded_channel();
+    let (sender, mut queries) = mpsc::unbounded_channel::<Query>();
     // This thread can outlive the runtime, whose own timers would then panic.
     let timer = Timer::On(runtime.clone());
     let send_answers = async move {
         let mut all = SelectAll::new();
+        let mut watched = HashMap::new();
         loop {
             tokio::select! {
-                Some(query) = queries.recv() => all.push(answers(&host, query, timer.clone())),
+                Some(query) = queries.recv() => {
+                    let (answers, handle) = stream::abortable(answers(&host, query.clone(), timer.clone()));
+                    all.push(answers);
+                    if let Some(replaced) = watched.insert(query, handle) {
+                        replaced.abort();
+                    }
+                }
                 Some(answer) = all.next() => send(&answer)?,
                 else => return io::Result::Ok(()),
             }
