@@ -829,6 +829,7 @@ handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">>
 handle_message(#{<<"type">> := <<"output">>, <<"id">> := Id, <<"status">> := Status, <<"text">> := Text}, State) ->
     answer(Id, {Status, Text}, State);
 handle_message(#{<<"type">> := <<"endpoints">>} = Message, State) ->
+    send(cluster_host_endpoints:next(Message), State),
     cluster_host_endpoints:handle_message(Message),
     State;
 handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil},

@@ -5,7 +5,7 @@
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([handle_call/3, handle_message/1, handle_down/1, messages/0, expire/1]).
+-export([handle_call/3, handle_message/1, handle_down/1, messages/0, next/1, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -186,7 +186,14 @@ messages() ->
 
 
 message({Service, Parameters}) ->
-    #{type => watch, service => Service, parameters => Parameters}.
+    #{type => watch, service => Service, parameters => Parameters, paced => true}.
+
+
+%% Returns the message that asks for the result after this one. Until then, cluster-host holds back the query's changes,
+%% so that lists that are already out of date don't pile up in the server's mailbox.
+-spec next(map()) -> map().
+next(#{<<"service">> := Service, <<"parameters">> := Parameters}) ->
+    #{type => next, service => Service, parameters => Parameters}.
 
 
 %% Marks the results as out of date, because cluster-host has stopped or doesn't answer.

@@ -63,4 +63,52 @@ defmodule LargeClusterTest do
     assert :cluster_host_census.members(census) == []
     assert %{up: 0, total: 0} = :cluster_host_census.states(census)
   end
+
+  test "a server that is behind has at most one list waiting for each query", %{tmp_dir: directory} do
+    {a, publish} = start_with_service(directory)
+    queries = for zone <- 1..5, do: [prefer: {:zone, zone}]
+    for options <- queries, do: wait_for_version(a, options, 0)
+    server = call(a, Process, :whereis, [:cluster_host])
+
+    waiting = fn text ->
+      {:messages, messages} = call(a, Process, :info, [server, :messages])
+      Enum.count(for {_, {:data, {:eol, line}}} <- messages, line =~ text, do: line)
+    end
+
+    :ok = call(a, :sys, :suspend, [server])
+
+    for version <- 1..5 do
+      publish.(version)
+      wait_until(fn -> waiting.(~s("node_updated")) >= version end)
+    end
+
+    assert waiting.(~s("type":"endpoints")) <= length(queries)
+    :ok = call(a, :sys, :resume, [server])
+    for options <- queries, do: wait_for_version(a, options, 5)
+  end
+
+  # Returns a node, and a function that changes the attribute `version` of the only instance of `web`.
+  defp start_with_service(directory) do
+    path = Path.join(directory, "nodes.json")
+
+    publish = fn version ->
+      instance = %{name: "web@127.0.0.1", attributes: %{service: "web", version: "#{version}"}}
+      File.write!(path <> ".new", :cluster_host_json.encode([instance]))
+      File.rename!(path <> ".new", path)
+    end
+
+    publish.(0)
+
+    {start_clustered("a", topologies: [web: [strategy: "file", config: [path: path], connect: "none"]]),
+     publish}
+  end
+
+  defp wait_for_version(node, options, version) do
+    version = "#{version}"
+
+    wait_until(fn ->
+      result = call(node, ClusterHost, :endpoints, ["web", options])
+      match?({:ok, %{stale: false, endpoints: [%{attributes: %{"version" => ^version}}]}}, result)
+    end)
+  end
 end

@@ -95,7 +95,9 @@ enum Message {
     /// Sets whether the application is ready for requests.
     Ready { ready: bool },
     /// Asks for a service's endpoints, and for each change to them.
-    Watch(endpoints::Query),
+    Watch(endpoints::Watch),
+    /// Asks for a paced query's next change.
+    Next(endpoints::Query),
     /// Asks for the output of a command.
     Command { id: u64, arguments: Vec<String> },
     /// Checks that the daemon isn't hung.
@@ -116,7 +118,7 @@ struct Inbox {
     host: HostHandle,
     setup: Arc<Setup>,
     keep_alives: watch::Sender<()>,
-    queries: mpsc::UnboundedSender<endpoints::Query>,
+    queries: mpsc::UnboundedSender<endpoints::Request>,
     /// The revision of the last event that the parent process was sent.
     sent_revision: watch::Receiver<u64>,
 }
@@ -279,7 +281,8 @@ fn handle_messages(inbox: Inbox) -> ParentExit {
                 drop(send(&json!({ "type": "updated", "error": error })));
             }
             Ok(Message::Ready { ready }) => host.engine.set_ready(ready),
-            Ok(Message::Watch(query)) => drop(queries.send(query)),
+            Ok(Message::Watch(watch)) => drop(queries.send(endpoints::Request::Watch(watch))),
+            Ok(Message::Next(query)) => drop(queries.send(endpoints::Request::Next(query))),
             Ok(Message::Command { id, arguments }) => {
                 // It can take seconds, during which the other messages have to go on.
                 let (handle, host, setup) = (runtime.clone(), host.clone(), Arc::clone(&setup));

@@ -239,6 +239,26 @@ fn a_repeated_watch_is_answered_again_and_replaces_the_first() {
     }
 }
 
+#[test]
+fn a_paced_watch_skips_to_the_newest_list() {
+    let plugins = Plugins::with(&[]);
+    let mut parent = start_shop(&plugins);
+    parent.next("started");
+    parent.send(&json!({ "type": "watch", "service": "shop", "paced": true }));
+    assert_eq!(parent.next_version(), "0");
+
+    // An unpaced query shows when the daemon has each new list.
+    parent.send(&json!({ "type": "watch", "service": "shop", "parameters": [["prefer", "zone"]] }));
+    assert_eq!(parent.next_version(), "0");
+    for version in ["1", "2", "3"] {
+        parent.set_version(version);
+        assert_eq!(parent.next_version(), version);
+    }
+
+    parent.send(&json!({ "type": "next", "service": "shop" }));
+    assert_eq!(parent.next_version(), "3");
+}
+
 /// Returns the last state of a member.
 fn member(parent: &Parent, name: &str) -> Value {
     let log = parent.daemon.log();
