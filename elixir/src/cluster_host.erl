@@ -486,8 +486,10 @@ handle_info({nodedown, Node, Info}, State) ->
     {noreply, set_setback(atom_to_binary(Node, utf8), true, State)};
 handle_info({{waiter_ended, Alias}, _, process, _, _}, State) ->
     {noreply, stop_waiting(Alias, State)};
+handle_info({{watcher_ended, Query}, _, process, Pid, _}, State) ->
+    cluster_host_endpoints:handle_down(Query, Pid),
+    {noreply, State};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
-    cluster_host_endpoints:handle_down(Pid),
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
 handle_info(_, State) ->
     {noreply, State}.

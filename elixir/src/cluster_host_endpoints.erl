@@ -1,11 +1,14 @@
 %% Keeps services' endpoints in an ETS table, so that a lookup calls no process.
 %%
-%% The first lookup of a query asks cluster-host to watch it. The table belongs to the server `cluster_host`, has its name,
-%% and holds `{Query, Result | pending, Callers, Watchers}`. The callers are waiting for the first result.
+%% The first lookup of a query asks cluster-host to watch it. The table belongs to the server `cluster_host`, and holds
+%% `{Query, Result | pending}`.
+%%
+%% ETS copies whatever goes in or out, so a query's processes are in the server's process dictionary instead. `{callers, Query}`
+%% lists those that wait for the first result, and `{watchers, Query}` maps each watcher to its subject.
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([handle_call/3, handle_message/1, handle_down/1, messages/0, next/1, expire/1]).
+-export([handle_call/3, handle_message/1, handle_down/2, messages/0, next/1, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -44,19 +47,19 @@ watch(Instance, Service, Options) ->
     Query = query(Service, Options),
     Server = cluster_host_instance:server(Instance),
     Monitor = monitor(process, Server),
-    {_, _} = gen_server:call(Server, {endpoints, Query, #{service => Service, options => Options}}),
+    ok = gen_server:call(Server, {endpoints, Query, #{service => Service, options => Options}}),
     Monitor.
 
 
 %% Finding a named instance's server takes a call to its supervisor, so its table is remembered.
-table(cluster_host) -> cluster_host;
-table(Instance) -> persistent_term:get({?MODULE, Instance}).
+table(cluster_host) -> ?MODULE;
+table(Instance) -> persistent_term:get({?MODULE, table, Instance}).
 
 
 call(Instance, Query) ->
     try gen_server:call(cluster_host_instance:server(Instance), {endpoints, Query, nil}, ?ANSWER_MS) of
         {Table, Result} ->
-            Instance =:= cluster_host orelse persistent_term:put({?MODULE, Instance}, Table),
+            Instance =:= cluster_host orelse persistent_term:put({?MODULE, table, Instance}, Table),
             Result
     catch
         exit:{timeout, _} -> {error, {unknown, <<"cluster-host does not answer">>}}
@@ -98,15 +101,14 @@ handle_call({endpoints, Query, Subject}, From, Absence) ->
             join(Table, Query, Subject, From),
             [];
         {false, true} ->
-            ets:insert(Table, {Query, first_result(Absence), [], #{}}),
+            ets:insert(Table, {Query, first_result(Absence)}),
             join(Table, Query, Subject, From),
             [message(Query)];
         {false, false} ->
             Text = <<"this node already watches ",
                      (integer_to_binary(?QUERIES_MAX))/binary,
                      " different queries; ask for the whole service, and filter the result yourself">>,
-            Subject =:= nil orelse notify(element(1, From), Subject, {error, {invalid, Text}}),
-            gen_server:reply(From, {Table, {error, {invalid, Text}}}),
+            answer(Table, Subject, From, {error, {invalid, Text}}),
             []
     end.
 
@@ -121,18 +123,29 @@ first_result(Absence) -> {error, {unknown, Absence}}.
 
 
 join(Table, Query, Subject, {Pid, _} = From) ->
-    [{_, Result, Callers, Watchers}] = ets:lookup(Table, Query),
-    case {Subject, Result} of
-        {nil, pending} ->
-            ets:update_element(Table, Query, {3, [From | Callers]});
-        {nil, _} ->
-            gen_server:reply(From, {Table, Result});
-        _ ->
-            is_map_key(Pid, Watchers) orelse monitor(process, Pid),
-            ets:update_element(Table, Query, {4, Watchers#{Pid => Subject}}),
-            Result =:= pending orelse notify(Pid, Subject, Result),
-            gen_server:reply(From, {Table, Result})
+    Subject =:= nil orelse add_watcher(Query, Pid, Subject),
+    case {Subject, ets:lookup_element(Table, Query, 2)} of
+        {nil, pending} -> put({callers, Query}, [From | callers(Query)]);
+        {_, pending} -> gen_server:reply(From, ok);
+        {_, Result} -> answer(Table, Subject, From, Result)
     end.
+
+
+-spec add_watcher(query(), pid(), subject()) -> ok.
+add_watcher(Query, Pid, Subject) ->
+    Watchers = watchers(Query),
+    is_map_key(Pid, Watchers) orelse monitor(process, Pid, [{tag, {watcher_ended, Query}}]),
+    put({watchers, Query}, Watchers#{Pid => Subject}),
+    ok.
+
+
+%% A lookup gets the result as its reply, and a watcher as its first event.
+-spec answer(ets:tid(), subject() | nil, gen_server:from(), result()) -> ok.
+answer(Table, nil, From, Result) ->
+    gen_server:reply(From, {Table, Result});
+answer(_, Subject, {Pid, _} = From, Result) ->
+    notify(Pid, Subject, Result),
+    gen_server:reply(From, ok).
 
 
 -spec handle_message(map()) -> ok.
@@ -159,30 +172,45 @@ endpoint(#{<<"node">> := Node, <<"self">> := IsSelf, <<"address">> := Address, <
     #{node => Node, self => IsSelf, address => Address, attributes => Attributes}.
 
 
-store(_, {_, Result, _, _}, Result) ->
+store(_, {_, Result}, Result) ->
     ok;
-store(Table, {Query, _, Callers, Watchers}, Result) ->
-    ets:insert(Table, {Query, Result, [], Watchers}),
-    lists:foreach(fun(From) -> gen_server:reply(From, {Table, Result}) end, Callers),
-    maps:foreach(fun(Pid, Subject) -> notify(Pid, Subject, Result) end, Watchers).
+store(Table, {Query, _}, Result) ->
+    ets:insert(Table, {Query, Result}),
+    lists:foreach(fun(From) -> answer(Table, nil, From, Result) end, callers(Query)),
+    erase({callers, Query}),
+    maps:foreach(fun(Pid, Subject) -> notify(Pid, Subject, Result) end, watchers(Query)).
 
 
 notify(Pid, Subject, Result) ->
     Pid ! {cluster_host, Subject#{type => endpoints_changed, result => Result}}.
 
 
--spec handle_down(pid()) -> ok.
-handle_down(Pid) ->
-    Table = own_table(),
-    Watched = ets:select(Table, [{{'$1', '_', '_', '$2'}, [{is_map_key, Pid, '$2'}], [{{'$1', '$2'}}]}]),
-    Remove = fun({Query, Watchers}) -> ets:update_element(Table, Query, {4, maps:remove(Pid, Watchers)}) end,
-    lists:foreach(Remove, Watched).
+-spec handle_down(query(), pid()) -> ok.
+handle_down(Query, Pid) ->
+    put({watchers, Query}, maps:remove(Pid, watchers(Query))),
+    ok.
+
+
+-spec callers(query()) -> [gen_server:from()].
+callers(Query) ->
+    case get({callers, Query}) of
+        undefined -> [];
+        Callers -> Callers
+    end.
+
+
+-spec watchers(query()) -> #{pid() => subject()}.
+watchers(Query) ->
+    case get({watchers, Query}) of
+        undefined -> #{};
+        Watchers -> Watchers
+    end.
 
 
 %% Returns the messages that make cluster-host watch all queries, and send their current results.
 -spec messages() -> [map()].
 messages() ->
-    [ message(Query) || [Query] <- ets:match(own_table(), {'$1', '_', '_', '_'}) ].
+    [ message(Query) || [Query] <- ets:match(own_table(), {'$1', '_'}) ].
 
 
 message({Service, Parameters}) ->
@@ -200,7 +228,7 @@ next(#{<<"service">> := Service, <<"parameters">> := Parameters}) ->
 -spec expire(binary()) -> ok.
 expire(Absence) ->
     Table = own_table(),
-    Expire = fun({Query, Result, _, _} = Row) -> store(Table, Row, expired(Query, Result, Absence)) end,
+    Expire = fun({Query, Result} = Row) -> store(Table, Row, expired(Query, Result, Absence)) end,
     lists:foreach(Expire, ets:tab2list(Table)).
 
 
@@ -218,7 +246,11 @@ expired(_, _, Absence) ->
 
 %% The table is created on demand, because a hot upgrade doesn't run the server's `init`.
 own_table() ->
-    {registered_name, Name} = process_info(self(), registered_name),
+    Name =
+        case process_info(self(), registered_name) of
+            {registered_name, cluster_host} -> ?MODULE;
+            {registered_name, Server} -> list_to_atom(atom_to_list(Server) ++ "_endpoints")
+        end,
     case ets:whereis(Name) of
         undefined -> ets:whereis(ets:new(Name, [named_table, {read_concurrency, true}]));
         Table -> Table

@@ -87,6 +87,45 @@ defmodule LargeClusterTest do
     for options <- queries, do: wait_for_version(a, options, 5)
   end
 
+  # Copying out of ETS takes no reductions, so this looks at what a lookup of the query could copy.
+  test "watchers make no row longer, each get the changes, and leave nothing behind", %{tmp_dir: directory} do
+    {a, publish} = start_with_service(directory)
+    wait_for_version(a, [], 0)
+
+    define(a, """
+    defmodule Watchers do
+      def start(count) do
+        caller = self()
+
+        for _ <- 1..count do
+          pid = spawn(fn -> ClusterHost.watch("web"); send(caller, self()); await_change() end)
+          receive do: (^pid -> pid)
+        end
+      end
+
+      def running(pids), do: Enum.count(pids, &Process.alive?/1)
+
+      def size(what) do
+        server = Process.whereis(:cluster_host)
+        tables = for table <- :ets.all(), :ets.info(table, :owner) == server, do: :ets.tab2list(table)
+        :erts_debug.flat_size(if what == :tables, do: tables, else: Process.info(server, [:dictionary, :monitors]))
+      end
+
+      defp await_change do
+        receive do: ({:cluster_host, %{result: {:ok, %{endpoints: [%{attributes: %{"version" => "1"}}]}}}} -> :ok)
+      end
+    end
+    """)
+
+    [tables, server] = for what <- [:tables, :server], do: call(a, Watchers, :size, [what])
+    watchers = call(a, Watchers, :start, [@members])
+    assert call(a, Watchers, :size, [:tables]) < tables + @members
+
+    publish.(1)
+    wait_until(fn -> call(a, Watchers, :running, [watchers]) == 0 end)
+    wait_until(fn -> call(a, Watchers, :size, [:server]) < server + @members end)
+  end
+
   # Returns a node, and a function that changes the attribute `version` of the only instance of `web`.
   defp start_with_service(directory) do
     path = Path.join(directory, "nodes.json")
