@@ -144,5 +144,7 @@ PARTS = {
         Operation("`endpoints`", "endpoint", lambda node: node.call("endpoints", 1), is_cold=True),
         call("`await_members`, 200 ms", "call", "await_members"),
         call("`set_attributes`, subscribed", "call", "change", calls=10),
+        call("`watch` and exit, once per member", "watcher", "watchers"),
+        call("Ten changes in 1 s, to 50 queries for 300 instances", "call", "queries"),
     ],
 }
