@@ -239,6 +239,21 @@ defmodule ServicesTest do
     refute call(a, ClusterHost, :explain, ["--help"]) =~ "Usage"
   end
 
+  test "status and doctor name the cookie when it's the secret" do
+    gossip = [strategy: "authenticated_gossip", config: [multicast_if: "127.0.0.1", port: 45_873]]
+    gossip = put_in(gossip[:config][:heartbeat_interval], 500)
+
+    for source <- [[topologies: [shop: gossip]], [cluster: "shop", seeds: ["127.0.0.1:8950"]]] do
+      right = start_clustered("right", [failure_detector: [port: 8950]] ++ source)
+      wrong = start("wrong")
+      call(wrong, :erlang, :set_cookie, [:"another one, long enough"])
+      start_child(wrong, ClusterHost.child_spec([failure_detector: [port: 9950]] ++ source))
+
+      for line <- ["status", "doctor"], do: wait_until(fn -> elem(command(wrong, line), 1) =~ "cookie" end)
+      Enum.each([right, wrong], &stop/1)
+    end
+  end
+
   test "the commands run without any configuration", %{tmp_dir: directory} do
     a = start_clustered("a", @cluster)
     web = start_web(directory, 8001, "eu")

@@ -11,6 +11,8 @@ pub(crate) enum Problem {
     Secret,
     /// Another node still uses the secret that this one had before.
     PreviousSecret,
+    /// The only heartbeats of other nodes are those with another strategy or secret.
+    Mismatch,
     /// The heartbeat does not fit in a datagram.
     Size,
     /// The socket cannot be opened, or a group cannot be joined.

@@ -155,6 +155,11 @@ impl Protocol {
         self.local.name.is_none() && self.local.present && !self.peers.has_had_node
     }
 
+    /// Whether another node has ever been found.
+    pub(crate) fn has_had_node(&self) -> bool {
+        self.peers.has_had_node
+    }
+
     /// Returns the maximum time until the next heartbeat.
     pub(crate) fn interval(&self) -> Duration {
         self.peers.interval(self.is_rare())

@@ -5,6 +5,7 @@
 
 mod clock;
 pub(crate) mod diagnosis;
+mod mismatch;
 mod secrets;
 mod session;
 mod socket;

@@ -510,3 +510,24 @@ fn a_wrong_clock_is_reported_with_a_fix() {
     );
     assert!(host.reports().iter().all(|report| changes(report).upserts.is_empty()));
 }
+
+#[test]
+fn a_node_says_that_others_have_another_cookie_until_it_finds_its_own_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let cookie = directory.path().join("cookie");
+    write_file(&cookie, "our cookie");
+    let net = Net::new(18).frequent().with("cookie_file", json!(cookie));
+    let host = net.start_authenticated(node("a@127.0.0.1", 1));
+    counts(&host, "datagrams_own", 1);
+
+    let stranger = libcluster::authenticated_heartbeat("b@127.0.0.1", "their cookie");
+    net.send(&stranger);
+    let reason = host.wait_for_status(|status| status.reason.is_some()).unwrap().reason.unwrap();
+    assert_eq!(reason.message(), "heartbeats of another node are protected with another cookie");
+
+    net.send(&libcluster::authenticated_heartbeat("c@127.0.0.1", "our cookie"));
+    wait_for_node(&host, "c@127.0.0.1");
+    net.send(&stranger);
+    let has_both = |counters: &BTreeMap<String, u64>| counters.get("datagrams_unreadable") == Some(&2);
+    host.wait_for_status(|status| has_both(&status.counters) && status.reason.is_none()).unwrap();
+}

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     clock::now,
+    mismatch::mismatch,
     secrets::Secrets,
     socket::{BUFFER_BYTES, OpenSocket, SocketError},
 };
@@ -214,31 +215,9 @@ impl Observer<'_> {
 
     /// Finds out whether the sender uses another strategy or another secret.
     fn observe_unreadable(&mut self, format: Format, from: Ipv4Addr) {
-        let (message, help) = match (self.kind, format) {
-            (_, Format::Unknown) => return,
-            (StrategyKind::Gossip, Format::Authenticated) => (
-                format!("{from} uses the strategy authenticated_gossip, and this topology uses gossip"),
-                "set strategy = \"authenticated_gossip\" here",
-            ),
-            (StrategyKind::Authenticated, Format::Plain | Format::Encrypted) => (
-                format!("{from} uses the strategy gossip, and this topology uses authenticated_gossip"),
-                "set strategy = \"authenticated_gossip\" there; in libcluster: Cluster.Strategy.AuthenticatedGossip",
-            ),
-            (StrategyKind::Gossip, Format::Plain) => (
-                format!("heartbeats of {from} are not encrypted, but this topology has a secret"),
-                "if it belongs to this cluster, set the same secret there; otherwise give each cluster its own `port`",
-            ),
-            (StrategyKind::Gossip, Format::Encrypted) if self.config.secret.is_empty() => (
-                format!("heartbeats of {from} are encrypted, but this topology has no secret"),
-                "if it belongs to this cluster, set the same secret here; otherwise give each cluster its own `port`",
-            ),
-            _ => (
-                format!("heartbeats of {from} are protected with another secret"),
-                "if it belongs to another cluster, such as staging, keep the secrets apart and give each cluster its own \
-                 `port`; otherwise give it the same secret, and compare the line breaks in the files",
-            ),
-        };
-        self.add("secret", message, help, true);
+        if let Some(reason) = mismatch(self.config, self.kind, format, &from) {
+            self.add("secret", reason.message().to_owned(), reason.help().unwrap_or_default(), true);
+        }
     }
 
     fn add(&mut self, check: &'static str, message: String, help: &str, is_fatal: bool) {

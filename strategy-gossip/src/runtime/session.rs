@@ -9,7 +9,7 @@ use std::{
 use cluster_sdk::{Context, NodeName, Now, Reason};
 use tokio::time::sleep;
 
-use super::{clock::now, secrets::Secrets, socket::BUFFER_BYTES, transport::Transport};
+use super::{clock::now, mismatch::mismatch, secrets::Secrets, socket::BUFFER_BYTES, transport::Transport};
 use crate::{
     config::{Config, StrategyKind},
     health::{Problem, Problems},
@@ -38,6 +38,7 @@ const PROBLEM_SHOWN_FOR: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(super) struct RunningTopology {
     config: Config,
+    kind: StrategyKind,
     ctx: Context,
     protocol: Protocol,
     pub(super) transport: Transport,
@@ -77,6 +78,7 @@ impl RunningTopology {
             is_present: true,
             buffer: vec![0; BUFFER_BYTES],
             config,
+            kind,
             ctx,
         };
         session.handle_local(now.instant);
@@ -136,6 +138,11 @@ impl RunningTopology {
         } else if self.health.has(Problem::NoNode) {
             self.health.clear(Problem::NoNode);
             self.complete_at = Some(at + FIRST_LIST_TIME);
+        }
+
+        // Once we have found our own cluster, unreadable heartbeats most likely come from another one.
+        if self.protocol.has_had_node() {
+            self.notes.clear(Problem::Mismatch);
         }
 
         match self.health.reason(at) {
@@ -216,9 +223,11 @@ impl RunningTopology {
                     let received = self.protocol.handle_datagram(now, from, datagram);
                     *tally.entry(received).or_default() += 1;
                     if received == Received::Unreadable {
-                        log_format(&mut self.logged_formats, Format::of(datagram), from);
-                        if let Some(sender) = self.protocol.sender_with_previous_secret(datagram) {
-                            self.note_previous_secret(now.instant, &sender);
+                        let format = Format::of(datagram);
+                        log_format(&mut self.logged_formats, format, from);
+                        match self.protocol.sender_with_previous_secret(datagram) {
+                            Some(sender) => self.note_previous_secret(now.instant, &sender),
+                            None => self.note_mismatch(now.instant, format),
                         }
                     }
                     self.handle_received(now.instant, from, received);
@@ -251,6 +260,17 @@ impl RunningTopology {
                     and NEW, and finish each step on every machine before the next";
         let until = now + PROBLEM_SHOWN_FOR.max(self.protocol.interval());
         self.notes.set_until(Problem::PreviousSecret, reason.with_help(help), until);
+    }
+
+    /// Reports a likely reason why this node is alone. It's only a note, since it may be its cluster's first node.
+    fn note_mismatch(&mut self, now: Instant, format: Format) {
+        // With the sender's address, the note would change as a large cluster's nodes take turns.
+        if !self.protocol.has_had_node()
+            && let Some(reason) = mismatch(&self.config, self.kind, format, &"another node")
+        {
+            let until = now + PROBLEM_SHOWN_FOR.max(self.protocol.interval());
+            self.notes.set_until(Problem::Mismatch, reason, until);
+        }
     }
 
     /// Reports problems that a datagram reveals.
@@ -325,6 +345,6 @@ fn log_format(logged: &mut Vec<Format>, format: Format, from: Ipv4Addr) {
     };
     tracing::warn!(
         %from,
-        "datagrams cannot be read: {what}; if this node belongs to the cluster, give it the same strategy and secret"
+        "datagrams cannot be read: {what}; if this node belongs to the cluster, give it the same strategy, and the same secret or cookie"
     );
 }

@@ -184,7 +184,7 @@ pub(super) async fn check_seeds(config: &Config, seeds: &[String], report: &mut 
     }
 
     // A silent seed is only a warning, because one seed is enough, and the first daemon to start has none.
-    let fix = "start the seed or stop listing it; if it's running, compare `secret` and `cluster`, and allow its port for UDP and TCP";
+    let fix = "start the seed or stop listing it; if it's running, compare `cluster` and `secret` (in Elixir, by default the cookie), and allow its port for UDP and TCP";
     for (reason, seeds) in failures {
         report.add(Phase::Discovery, Check::warn("seeds", format!("{}: {reason}", few(seeds)), fix));
     }
@@ -284,7 +284,7 @@ impl Cause {
             ),
             Self::OtherSecret => (
                 "its port is open, but the daemon does not answer",
-                "if it belongs to this cluster and its daemon isn't frozen, give it the same `secret` and the same `cluster`",
+                "if it belongs to this cluster and its daemon isn't frozen, give it the same `cluster` and `secret` (in Elixir, by default the cookie)",
             ),
             Self::Rejected => ("a firewall rejects the packets", &allow("UDP and TCP")),
             Self::Silent => (

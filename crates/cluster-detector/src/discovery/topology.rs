@@ -699,8 +699,8 @@ impl Topology {
             "no seed answers"
         };
         Reason::new(message).with_help(
-            "start a seed, or list some running nodes as seeds; if a seed is running, compare `secret` and \
-             `cluster`, and allow the failure detector's port in the firewall",
+            "start a seed, or list some running nodes as seeds; if a seed is running, compare `cluster` and \
+             `secret` (in Elixir, by default the cookie), and allow the failure detector's port in the firewall",
         )
     }
 
