@@ -74,6 +74,8 @@ pub struct Stdio {
 pub struct OperationResult {
     /// Why the request failed.
     pub error: Option<String>,
+    /// How to fix that error.
+    pub help: Option<String>,
     /// Why the parent process is keeping the connection open.
     pub retained: Option<String>,
     /// For `list`, all connected nodes. For `test_connections`, the visible ones.
@@ -287,7 +289,10 @@ impl Drop for RequestGuard {
 impl From<OperationResult> for Outcome {
     fn from(result: OperationResult) -> Self {
         match (result.error, result.retained) {
-            (Some(error), _) => Self::Unreachable(Reason::new(error)),
+            (Some(error), _) => Self::Unreachable(match result.help {
+                Some(help) => Reason::new(error).with_help(help),
+                None => Reason::new(error),
+            }),
             (None, Some(reason)) => Self::Retained(Reason::new(reason)),
             (None, None) => Self::Done,
         }
