@@ -6,7 +6,8 @@
 -include_lib("kernel/include/logger.hrl").
 
 %% A node that answers at its port, but has refused the last `count` handshakes, as it does with a wrong cookie.
--type refusal() :: #{address := term(), count := pos_integer(), at := integer(), error := binary()}.
+-type refusal() :: #{address := term(), count := pos_integer(), at := integer(), failure := failure()}.
+-type failure() :: #{error := binary(), help => binary()}.
 
 %% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that
 %% it is connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from
@@ -92,8 +93,8 @@ close(Node, Disconnect) ->
 probe_and_connect(Node, Connect, Request) ->
     IsSuspect = maps:get(suspect, Request, false),
     case timer:tc(cluster_host_probe, probe, [Node]) of
-        {_, {silent, Reason}} ->
-            #{error => text("~ts", [Reason]), suspect => true};
+        {_, {silent, Failure}} ->
+            (failed(Failure))#{suspect => true};
         {Microseconds, {answered, Address}} ->
             MayHaveContinued = IsSuspect orelse Microseconds > 1000 * ?PROMPT_MS_MAX,
             MayHaveContinued andalso prevents_partitions() andalso timer:sleep(?SETTLE_MS),
@@ -105,10 +106,10 @@ probe_and_connect(Node, Connect, Request) ->
 
 
 %% A refusal from another address came from an earlier run of the node.
-connect_unless_refused(Node, Connect, Address, #{address := Address} = Refusal) ->
-    #{count := Count, at := At, error := Error} = Refusal,
+connect_unless_refused(Node, Connect, Address, #{address := Address, failure := Failure} = Refusal) ->
+    #{count := Count, at := At} = Refusal,
     case Count > 1 andalso erlang:monotonic_time(millisecond) - At < ?REFUSED_MS of
-        true -> #{error => Error, refusal => Refusal};
+        true -> Failure#{refusal => Refusal};
         false -> shake_hands(Node, Connect, Address, Count)
     end;
 connect_unless_refused(Node, Connect, Address, _) ->
@@ -117,9 +118,9 @@ connect_unless_refused(Node, Connect, Address, _) ->
 
 shake_hands(Node, Connect, Address, Refusals) ->
     case connect(Node, Connect, {answered, Address}) of
-        #{error := Error} = Result ->
+        #{error := _} = Failure ->
             Now = erlang:monotonic_time(millisecond),
-            Result#{refusal => #{address => Address, count => Refusals + 1, at => Now, error => Error}};
+            Failure#{refusal => #{address => Address, count => Refusals + 1, at => Now, failure => Failure}};
         Result ->
             Result
     end.
@@ -128,7 +129,7 @@ shake_hands(Node, Connect, Address, Refusals) ->
 connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
     case {call(Connect, [Node]), Probed} of
         {true, _} -> #{};
-        {false, _} when Probed =/= unknown -> #{error => unreachable_reason(Node, Probed)};
+        {false, _} when Probed =/= unknown -> failed(explain_failure(Node, Probed));
         {Other, _} ->
             Name = function_name(Module, Function, [Node | Arguments]),
             #{error => text("~ts returned ~ts", [Name, tag(Other)])}
@@ -154,16 +155,22 @@ prevents_partitions() ->
 
 
 %% Finds out why Erlang returned `false`.
-unreachable_reason(Node, Probed) ->
+-spec explain_failure(node(), cluster_host_probe:result()) -> cluster_host_probe:failure().
+explain_failure(Node, Probed) ->
     case {is_long(Node) =:= is_long(node()), Probed} of
         {false, _} ->
-            text("~ts has a short host name and the other node a long one, or the reverse; start all nodes with --name",
-                 [node()]);
-        {true, {absent, Reason}} ->
-            text("~ts", [Reason]);
+            Reason = text("~ts has a short host name and the other node a long one, or the reverse", [node()]),
+            {Reason, "start all nodes with --name"};
+        {true, {absent, Failure}} ->
+            Failure;
         {true, {answered, Address}} ->
-            text("~ts", [cluster_host_probe:refusal(Node, Address)])
+            cluster_host_probe:refusal(Node, Address)
     end.
+
+
+-spec failed(cluster_host_probe:failure()) -> failure().
+failed({Reason, Help}) ->
+    #{error => text("~ts", [Reason]), help => text("~ts", [Help])}.
 
 
 %% Describes an exception. The arguments of functions are left out, because they can be secrets.

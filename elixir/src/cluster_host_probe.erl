@@ -4,14 +4,16 @@
 %% The protocol is described at https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html.
 -module(cluster_host_probe).
 -export([probe/1, refusal/2, is_machine_dead/1]).
--export_type([result/0]).
+-export_type([result/0, failure/0]).
 
 -include_lib("kernel/include/net_address.hrl").
 
 -type address() :: {inet:ip_address(), inet:port_number()}.
+%% What is wrong, and how to fix it.
+-type failure() :: {Reason :: unicode:chardata(), Help :: unicode:chardata()}.
 %% `silent` means that the node may be paused. With `unknown`, the node uses a transport that cannot be
 %% probed.
--type result() :: {answered, address()} | {silent | absent, Reason :: unicode:chardata()} | unknown.
+-type result() :: {answered, address()} | {silent | absent, failure()} | unknown.
 
 %% Time limit of each step.
 -define(TIMEOUT_MS, 2000).
@@ -54,11 +56,18 @@ probe(Node) ->
 probe_registered(Name, Host, Ip) ->
     case within(fun() -> look_up(Name, Ip) end, silent) of
         {port, Port} -> probe_port({Ip, Port});
-        {not_registered, Names} -> {absent, [Name, " is not registered at epmd on ", Host | others(Names, Host)]};
-        unreachable -> {absent, ["cannot connect to epmd on ", Host]};
-        silent -> {silent, ["epmd on ", Host, " does not answer"]};
+        {not_registered, Names} ->
+            Help = "start the node under that name, or have the strategy report the name that `node()` returns there",
+            {absent, {[Name, " is not registered at epmd on ", Host | others(Names, Host)], Help}};
+        unreachable -> {absent, {["cannot connect to epmd on ", Host], ["start the node, or ", allow_epmd(Host)]}};
+        silent -> {silent, {["epmd on ", Host, " does not answer"], ["start the machine, or ", allow_epmd(Host)]}};
         unknown -> unknown
     end.
+
+
+-spec allow_epmd(string()) -> unicode:chardata().
+allow_epmd(Host) ->
+    ["allow TCP port ", integer_to_list(epmd_port()), " on ", Host, ", and the node's own port"].
 
 
 look_up(Name, Ip) ->
@@ -93,40 +102,55 @@ probe_port(Address) ->
                                  gen_tcp:recv(Socket, 0, ?TIMEOUT_MS)
                          end),
     case Closed of
-        {ok, {error, timeout}} -> {silent, ["no response from ", format(Address), "; the node may be paused"]};
+        {ok, {error, timeout}} ->
+            Help = "check whether the node is frozen, swapping or writing a crash dump",
+            {silent, {["no response from ", format(Address), "; the node may be paused"], Help}};
         {ok, _} -> {answered, Address};
-        {error, timeout} -> {silent, ["no response from ", format(Address), " while connecting"]};
-        {error, Reason} -> {absent, ["cannot connect to ", format(Address), ": ", inet:format_error(Reason)]}
+        {error, timeout} ->
+            {silent, {["no response from ", format(Address), " while connecting"], allow_port(Address)}};
+        {error, Reason} ->
+            Help = ["start the node, or ", allow_port(Address)],
+            {absent, {["cannot connect to ", format(Address), ": ", inet:format_error(Reason)], Help}}
     end.
 
 
+-spec allow_port(address()) -> unicode:chardata().
+allow_port({_, Port}) ->
+    ["allow TCP port ",
+     integer_to_list(Port),
+     " on its machine; to keep that port across restarts, set inet_dist_listen_min and inet_dist_listen_max"].
+
+
 unresolvable(Host, Family) ->
+    Help = ["add ", Host, " to DNS or to /etc/hosts, or use addresses in the nodes' names"],
     case {Family, inet:parse_ipv6strict_address(Host)} of
         {inet, {ok, _}} ->
-            [Host, " is an IPv6 address, but this node uses IPv4; start all nodes with -proto_dist inet6_tcp"];
+            {[Host, " is an IPv6 address, but this node uses IPv4"], "start all nodes with -proto_dist inet6_tcp"};
         {inet, _} ->
-            ["cannot resolve ", Host, " to an IPv4 address"];
+            {["cannot resolve ", Host, " to an IPv4 address"], Help};
         {inet6, _} ->
-            ["cannot resolve ", Host, " to an IPv6 address"]
+            {["cannot resolve ", Host, " to an IPv6 address"], Help}
     end.
 
 
 %% Returns why a node that answers at this address is not connected.
--spec refusal(node(), address()) -> unicode:chardata().
+-spec refusal(node(), address()) -> failure().
 refusal(Node, Address) ->
     Expected = atom_to_binary(Node, utf8),
     case transport() of
         {_, tls} ->
-            Fix = "compare the node names, the certificates and the cookies, and read both logs",
-            [format(Address), " refuses this node; ", Fix];
+            Help = "compare the node names, the certificates and the cookies, and read both logs",
+            {[format(Address), " refuses this node's name, certificate or cookie"], Help};
         {_, tcp} ->
             case with_socket(Address, fun ask_name/1) of
                 {ok, {name, Expected}} ->
-                    "the node rejected this node; compare the cookies, and read its log";
+                    Help = "compare the cookies, and read its log",
+                    {"the node rejected this node, most likely for its cookie", Help};
                 {ok, {name, Found}} ->
-                    [Found, " answers at ", format(Address), " instead; the strategy must report this name"];
+                    {[Found, " answers at ", format(Address), " instead"], "have the strategy report that name"};
                 _ ->
-                    [format(Address), " refuses the handshake; the node may require TLS, or allow only some nodes"]
+                    Help = "use TLS on both nodes or neither, and check whether it calls net_kernel:allow/1",
+                    {[format(Address), " refuses the handshake"], Help}
             end
     end.
 

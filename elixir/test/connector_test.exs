@@ -13,7 +13,7 @@ defmodule ConnectorTest do
     assert run(a, "connect", "shop@localhost").error =~ "short host name"
     b = start("b")
     call(b, :erlang, :set_cookie, [:other])
-    assert run(a, "connect", b.name).error =~ "compare the cookies"
+    assert run(a, "connect", b.name).help =~ "compare the cookies"
   end
 
   test "after two refusals, handshakes pause until the refusal is old or the node has restarted" do
@@ -26,7 +26,7 @@ defmodule ConnectorTest do
 
     # The cookie is right now, so only the pause can make an attempt fail.
     call(b, :erlang, :set_cookie, [:test])
-    assert attempt.(%{refusal | at: refusal.at + 600_000}).error =~ "compare the cookies"
+    assert attempt.(%{refusal | at: refusal.at + 600_000}).help =~ "compare the cookies"
 
     for outdated <- [%{refusal | at: refusal.at - 6_000}, %{refusal | address: {{127, 0, 0, 1}, 1}}] do
       assert attempt.(outdated) == %{}
@@ -56,9 +56,9 @@ defmodule ConnectorTest do
     ipv6 = [arguments: ~w(-proto_dist inet6_tcp)]
     [a, b] = for name <- ~w(a b), do: start("#{name}#{System.unique_integer([:positive])}@::1", ipv6)
     call(b, :erlang, :set_cookie, [:other])
-    assert run(a, "connect", b.name).error =~ "compare the cookies"
+    assert run(a, "connect", b.name).help =~ "compare the cookies"
     assert run(a, "connect", "unknown@::1").error =~ "unknown is not registered at epmd on ::1"
-    assert run(start("c"), "connect", b.name).error =~ "-proto_dist inet6_tcp"
+    assert run(start("c"), "connect", b.name).help =~ "-proto_dist inet6_tcp"
   end
 
   test "the reason names a node that has another name than the strategy reports" do

@@ -254,6 +254,17 @@ defmodule ServicesTest do
     end
   end
 
+  test "doctor names the port to open when it can't reach a peer's epmd" do
+    ip = System.find_executable("ip") || "/sbin/ip"
+    {_, 0} = System.cmd(ip, ~w(route add unreachable 127.2.0.1 table local))
+    b = %{name: :"b@127.2.0.1"}
+    a = start_clustered("a", topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]])
+    wait_until(fn -> match?(%{help: _}, member(a, b)) end)
+
+    assert {{:error, 1}, report} = command(a, "doctor")
+    assert report =~ ~r/^check failed: connection .* to fix it: .*allow TCP port 4369 on 127.2.0.1/m
+  end
+
   test "the commands run without any configuration", %{tmp_dir: directory} do
     a = start_clustered("a", @cluster)
     web = start_web(directory, 8001, "eu")

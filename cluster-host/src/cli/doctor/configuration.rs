@@ -39,13 +39,13 @@ pub(super) fn check(
             check_file(path, config::service_of(instance, path).as_deref(), registry, report)
         }
         Source::Parent(settings) => {
-            let loaded =
-                start::load(settings, registry).inspect_err(|errors| add_all(report, errors)).ok()?;
-            add_all(report, &loaded.plugin_errors);
+            let result = start::load(settings, registry);
+            let loaded = result.inspect_err(|errors| add_all(report, errors, option_fix)).ok()?;
+            add_all(report, &loaded.plugin_errors, option_fix);
             // Only the parent process can judge whether topologies are missing, because it may run some itself.
             let mut warnings = config::warnings(&loaded);
             warnings.retain(|warning| warning.path != "topologies");
-            add_all(report, &warnings);
+            add_all(report, &warnings, option_fix);
             report
                 .add(Phase::Config, Check::pass("config", count(loaded.config.topologies.len(), "topology")));
             Some(loaded)
@@ -63,7 +63,7 @@ fn check_file(
     let mut loaded = match config::load_service(path, service, &platform::variable, None) {
         Ok(loaded) => loaded,
         Err(errors) => {
-            add_all(report, &errors);
+            add_all(report, &errors, file_fix);
             return None;
         }
     };
@@ -75,8 +75,8 @@ fn check_file(
             }
         }
     }
-    add_all(report, &errors);
-    add_all(report, &config::warnings(&loaded));
+    add_all(report, &errors, file_fix);
+    add_all(report, &config::warnings(&loaded), file_fix);
     check_permissions(registry, report);
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {
         let details = format!("{}: {}", path.display(), count(loaded.config.topologies.len(), "topology"));
@@ -104,16 +104,14 @@ fn check_permissions(registry: &PluginRegistry, report: &mut Report) {
     }
 }
 
-fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
+/// Adds a check for each diagnostic. `default_fix` is for those that suggest none.
+fn add_all(report: &mut Report, diagnostics: &[Diagnostic], default_fix: fn(&Diagnostic) -> String) {
     for diagnostic in diagnostics.iter().take(ERRORS_MAX) {
         let (phase, name) = match diagnostic.origin {
             DiagnosticOrigin::Plugin => (Phase::Plugin, "plugin"),
             _ => (Phase::Config, "config"),
         };
-        let fix = diagnostic.help.clone().unwrap_or_else(|| match diagnostic.line {
-            Some(line) => format!("edit line {line} of {}", diagnostic.file.display()),
-            None => format!("fix {}, or name another file with --config", diagnostic.file.display()),
-        });
+        let fix = diagnostic.help.clone().unwrap_or_else(|| default_fix(diagnostic));
         let details = diagnostic.without_help().to_string();
         let check = match diagnostic.severity {
             config::Severity::Error | config::Severity::Degraded => Check::fail(name, details, fix),
@@ -121,4 +119,15 @@ fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
         };
         report.add(phase, check);
     }
+}
+
+fn file_fix(diagnostic: &Diagnostic) -> String {
+    match diagnostic.line {
+        Some(line) => format!("edit line {line} of {}", diagnostic.file.display()),
+        None => format!("fix {}, or name another file with --config", diagnostic.file.display()),
+    }
+}
+
+fn option_fix(diagnostic: &Diagnostic) -> String {
+    format!("correct `{}` in your application's options, and restart it", diagnostic.path)
 }

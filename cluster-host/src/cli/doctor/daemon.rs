@@ -188,8 +188,10 @@ impl Daemon {
             many => format!(" after {many} failures"),
         };
         let details = format!("{} is {}{failures}: {failure}", connection.connector, connection.state);
-        let fix = reason.and_then(Reason::help);
-        let fix = fix.unwrap_or("fix the failed checks above; the daemon reconnects automatically");
+        let general_fix = format!(
+            "check that {node} is running, and that it accepts connections from this machine; the daemon keeps trying"
+        );
+        let fix = reason.and_then(Reason::help).unwrap_or(&general_fix);
         Some(Check::fail("connection", details, fix))
     }
 }
