@@ -376,8 +376,9 @@ defmodule ClusterHost do
 
       bin/shop rpc 'ClusterHost.command("status")'
 
-  The commands are `status`, `explain`, `doctor`, `members`, `services`, `topologies` and `secrets`, with their usual options.
-  Pass a list of arguments if one has a space. The error is the command's exit code.
+  The commands are `status`, `explain`, `doctor`, `members`, `services`, `topologies`, `secrets`, `forget`, `strategies`,
+  `plugins list` and `events`, with their usual options except `--follow`. Pass a list of arguments if one has a space.
+  The error is the command's exit code.
   """
   @spec command(instance(), String.t() | [String.t()]) :: :ok | {:error, pos_integer()}
   defdelegate command(instance \\ :cluster_host, line), to: :cluster_host

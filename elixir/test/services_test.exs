@@ -279,5 +279,17 @@ defmodule ServicesTest do
     refute report =~ @cluster[:secret]
     assert {{:error, 2}, refusal} = command(a, "run")
     assert refusal =~ "use one of status"
+
+    for {line, text} <- [
+          {"strategies gossip", "multicast_if"},
+          {"plugins list", "strategy-gossip"},
+          {"events --since 0", "#{web.name}"}
+        ] do
+      assert {:ok, output} = command(a, line)
+      assert output =~ text
+    end
+
+    kill([web.pid])
+    wait_until(fn -> elem(command(a, "forget #{web.name}"), 1) =~ "#{web.name} was removed" end)
   end
 end
