@@ -167,13 +167,28 @@ build(Priv, Origin, Platform) ->
     Profile = "--profile=" ++ variable(["CLUSTER_HOST_PROFILE"], "release"),
     Arguments = ["install", "--locked", "--force", "--no-track", Profile, "--path", ?CRATE, "--root", Priv],
     %% Cargo would otherwise tell the user to add that place to the PATH.
-    Environment = [{"PATH", os:getenv("PATH") ++ ":" ++ filename:join(Priv, "bin")}],
+    Path = {"PATH", os:getenv("PATH") ++ ":" ++ filename:join(Priv, "bin")},
+    %% These name the descriptors of make's jobserver, which a port's program doesn't inherit.
+    NoJobserver = [ {Name, false} || Name <- ["CARGO_MAKEFLAGS", "MAKEFLAGS", "MFLAGS"] ],
 
-    %% With `nouse_stdio`, the user sees Cargo's progress and errors.
-    Port = open_port({spawn_executable, Cargo}, [{args, Arguments}, {env, Environment}, nouse_stdio, exit_status]),
+    %% Cargo's progress and errors go to standard error, which it shares with us. `nouse_stdio` would give it two more
+    %% descriptors, and the port would stay open for as long as a server that inherits them, such as sccache's.
+    Options = [{args, Arguments}, {env, [Path | NoJobserver]}, binary, exit_status],
+    case exit_status(open_port({spawn_executable, Cargo}, Options)) of
+        0 -> read_file(filename:join(Priv, "bin/cluster-host"), "compile the package again");
+        Status -> cannot_build("Cargo exited with status ~b", [Status], "fix the error above")
+    end.
+
+
+%% Passes on the output of a port's program until it exits.
+-spec exit_status(port()) -> non_neg_integer().
+exit_status(Port) ->
     receive
-        {Port, {exit_status, 0}} -> read_file(filename:join(Priv, "bin/cluster-host"), "compile the package again");
-        {Port, {exit_status, Status}} -> cannot_build("Cargo exited with status ~b", [Status], "fix the error above")
+        {Port, {data, Output}} ->
+            _ = file:write(standard_io, Output),
+            exit_status(Port);
+        {Port, {exit_status, Status}} ->
+            Status
     end.
 
 

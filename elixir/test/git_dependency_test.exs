@@ -92,6 +92,27 @@ defmodule GitDependencyTest do
     refute File.exists?("#{root}/app/priv/cluster-host")
   end
 
+  # The wrapper starts a server as sccache does, which detaches from the standard streams only.
+  test "the build ends with Cargo, and doesn't use a jobserver that it can't reach", %{root: root} do
+    write("#{root}/wrapper", """
+    #!/bin/sh
+    if [ ! -e '#{root}/server' ]; then
+      sleep 3600 < /dev/null > /dev/null 2>&1 &
+      echo $! > '#{root}/server'
+    fi
+    echo "$MAKEFLAGS" >> '#{root}/flags'
+    exec "$@"
+    """)
+
+    File.chmod!("#{root}/wrapper", 0o755)
+    env = [RUSTC_WRAPPER: "#{root}/wrapper", MAKEFLAGS: "-j8 --jobserver-auth=3,4"]
+    assert {output, 0} = install(root, env)
+    assert {_, 0} = System.cmd("kill", [String.trim(File.read!("#{root}/server"))])
+
+    assert output =~ "Compiling cluster-host"
+    refute File.read!("#{root}/flags") =~ "--jobserver-auth=3,4"
+  end
+
   test "a sparse checkout fails with the fix, unless it's given a program", %{root: root} do
     write_project(root, ~s({:cluster_host, git: "file://#{root}/repository", sparse: "elixir"}))
     assert {output, 1} = shell(root, "shop", "mix deps.get; mix release")
