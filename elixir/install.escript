@@ -128,7 +128,7 @@ archives(Platform) ->
 
 
 %% Returns what has chosen the platform of the build, and that platform. Nerves and other cross builds set TARGET_ARCH and
-%% TARGET_OS. They also set TARGET_ABI, but the programs for Linux are static by default, so the C library doesn't matter.
+%% TARGET_OS. They also set TARGET_ABI, which only matters to Cargo, because the downloads for Linux are static by default.
 target() ->
     {Processor, System} = this_machine(),
     Platform = platform(variable(["TARGET_ARCH"], Processor), variable(["TARGET_OS"], System)),
@@ -158,6 +158,7 @@ platform(Processor, System) -> Processor ++ "-" ++ System.
 -spec build(file:filename(), this_machine | string(), string()) -> binary().
 build(Priv, Origin, Platform) ->
     check_native(Origin, Platform),
+    check_libc(Platform, variable(["TARGET_ABI"], unset)),
     check_sources(),
     Cargo = cargo(),
     io:format(standard_error, "cluster_host: building cluster-host, which takes several minutes the first time~n", []),
@@ -201,6 +202,25 @@ check_native(Origin, Platform) ->
         Native ->
             Format = "the build is for ~s (~s), but this machine is ~s",
             cannot_build(Format, [Platform, Origin, Native], "build on such a machine")
+    end.
+
+
+%% Cargo links the program with this machine's C library. An ABI starts with the name of its own, as `gnueabihf` does.
+-spec check_libc(string(), string() | unset) -> ok.
+check_libc(_, unset) ->
+    ok;
+check_libc(Platform, Abi) ->
+    Native =
+        case string:find(erlang:system_info(system_architecture), "musl") of
+            nomatch -> "gnu";
+            _ -> "musl"
+        end,
+    case lists:suffix("-linux", Platform) andalso not lists:prefix(Native, Abi) of
+        true ->
+            Format = "the build is for the C library ~ts (TARGET_ABI), but this machine has ~s",
+            cannot_build(Format, [Abi, Native], "build on such a machine");
+        false ->
+            ok
     end.
 
 

@@ -3,7 +3,7 @@ defmodule GitDependencyTest do
   use ExUnit.Case
 
   @version to_string(Application.spec(:cluster_host, :vsn))
-  @variables ~w(MIX_ENV TARGET_ARCH TARGET_OS CARGO_TARGET_DIR GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE)
+  @variables ~w(MIX_ENV TARGET_ARCH TARGET_OS TARGET_ABI CARGO_TARGET_DIR GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE)
   @fix "or set CLUSTER_HOST_PROGRAM to the absolute path"
 
   # The daemon takes minutes to build, so the repository has a tiny crate in its place, which prints its profile.
@@ -58,7 +58,10 @@ defmodule GitDependencyTest do
 
   test "the variables choose the profile and the target directory, and replace a program", %{root: root} do
     target = "#{root}/it's a $target"
-    assert {_, 0} = install(root, CLUSTER_HOST_PROFILE: "dev", CARGO_TARGET_DIR: target)
+
+    assert {_, 0} =
+             install(root, CLUSTER_HOST_PROFILE: "dev", CARGO_TARGET_DIR: target, TARGET_ABI: own_abi())
+
     assert output("#{root}/app") == "dev"
     assert File.exists?("#{target}/debug/cluster-host")
 
@@ -79,10 +82,13 @@ defmodule GitDependencyTest do
     for tool <- ~w(basename dirname sed),
         do: File.ln_s!(System.find_executable(tool), "#{root}/bin/#{tool}")
 
+    [other_abi] = ~w(gnu musl) -- [own_abi()]
+
     for {env, text} <- [
           {[PATH: Enum.join(["#{root}/bin" | without_cargo], ":")], "cargo is not on the PATH; install Rust"},
           {[CLUSTER_HOST_PLATFORM: "aarch64-macos"],
            "the build is for aarch64-macos (CLUSTER_HOST_PLATFORM)"},
+          {[TARGET_ABI: other_abi], "the build is for the C library #{other_abi} (TARGET_ABI)"},
           {[CLUSTER_HOST_PROFILE: "missing"], "Cargo exited with status 101; fix the error above"}
         ] do
       assert {output, 1} = install(root, env)
@@ -138,6 +144,11 @@ defmodule GitDependencyTest do
     [line] = Regex.run(pattern, File.read!("#{source}/docs/guides/#{guide}"))
     assert line =~ ours
     String.replace(line, ours, "file://#{root}/repository")
+  end
+
+  defp own_abi do
+    {version, 0} = System.cmd("cargo", ["-vV"])
+    hd(Regex.run(~r/^host: .*-linux-(gnu|musl)/m, version, capture: :all_but_first))
   end
 
   defp own_program(root) do
