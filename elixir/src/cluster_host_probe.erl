@@ -3,12 +3,19 @@
 %%
 %% The protocol is described at https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html.
 -module(cluster_host_probe).
--export([probe/1, refusal/2, is_machine_dead/1]).
--export_type([result/0, failure/0]).
+-export([probe/1, refusal/2, is_machine_dead/1, is_machine_silent/2]).
+-export_type([result/0, failure/0, ports/0]).
 
 -include_lib("kernel/include/net_address.hrl").
 
 -type address() :: {inet:ip_address(), inet:port_number()}.
+%% Where a node's machine may show a sign of life: the other end of the connection, the port that all nodes listen at, and
+%% epmd. The second is looked up only if it's needed, because a custom epmd module may ask a server.
+-type ports() :: #{
+                   peer := address(),
+                   fixed := fun(() -> inet:port_number() | none | unknown),
+                   epmd := inet:port_number()
+                  }.
 %% What is wrong, and how to fix it.
 -type failure() :: {Reason :: unicode:chardata(), Help :: unicode:chardata()}.
 %% `silent` means that the node may be paused. With `unknown`, the node uses a transport that cannot be
@@ -171,27 +178,32 @@ ask_name(Socket) ->
 %% Returns whether neither a connected node nor its machine answers. If we can't tell, the machine counts as alive.
 %%
 %% A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
-%% connections. `machine.rs` in the connector `erlang` does the same.
+%% connections. `machine.rs` in the connector `erlang` does the same, and both are tested with its `cases.txt`.
 -spec is_machine_dead(node()) -> boolean().
 is_machine_dead(Node) ->
     Started = erlang:monotonic_time(millisecond),
     %% The connection's own address needs no name lookup, which fails for a node that DNS has dropped.
     case net_kernel:node_info(Node, address) of
         {ok, #net_address{address = {Ip, Port}, protocol = Protocol}} when Protocol =:= tcp; Protocol =:= tls ->
-            is_silent(Node, Ip, Port) andalso erlang:monotonic_time(millisecond) - Started < ?CHECK_MS_MAX;
+            Ping = fun() -> erpc:call(Node, erlang, node, []) end,
+            Ports = #{peer => {Ip, Port}, fixed => fun() -> fixed_port(Node, Ip) end, epmd => epmd_port()},
+            is_machine_silent(Ping, Ports) andalso erlang:monotonic_time(millisecond) - Started < ?CHECK_MS_MAX;
         _ ->
             false
     end.
 
 
+%% Returns whether the ping doesn't end, and none of the ports answers.
+%%
 %% The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after which
 %% its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
-is_silent(Node, Ip, PeerPort) ->
+-spec is_machine_silent(fun(() -> term()), ports()) -> boolean().
+is_machine_silent(Ping, #{peer := {Ip, _} = Peer, fixed := FixedPort, epmd := EpmdPort}) ->
     Tag = make_ref(),
-    Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
-    Attempts = [fun() -> answers({Ip, PeerPort}) end,
-                fun() -> answers_at_epmd(Ip) end,
-                fun() -> answers_at_own_port(Node, Ip) end],
+    Pinger = listen(Tag, fun() -> Ping(), true end),
+    Attempts = [fun() -> answers(Peer) end,
+                fun() -> answers_at_epmd({Ip, EpmdPort}) end,
+                fun() -> answers_at_fixed_port(Ip, FixedPort()) end],
     IsSilent =
         case is_silent_for(?PROMPT_MS_MAX, Tag) of
             true ->
@@ -201,13 +213,13 @@ is_silent(Node, Ip, PeerPort) ->
                 false
         end,
     %% The attempts have their own time limits.
-    unlink(Ping),
-    exit(Ping, kill),
+    unlink(Pinger),
+    exit(Pinger, kill),
     IsSilent.
 
 
-answers_at_epmd(Ip) ->
-    is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)).
+answers_at_epmd(Address) ->
+    is_answer(with_socket(Address, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)).
 
 
 is_silent_for(Ms, Tag) ->
@@ -227,19 +239,26 @@ listen(Tag, Function) ->
     spawn_opt(Listen, [link, {priority, high}]).
 
 
-answers_at_own_port(Node, Ip) ->
+%% If the port is unknown, we can't tell whether the machine is dead.
+-spec answers_at_fixed_port(inet:ip_address(), inet:port_number() | none | unknown) -> boolean().
+answers_at_fixed_port(_, none) -> false;
+answers_at_fixed_port(_, unknown) -> true;
+answers_at_fixed_port(Ip, Port) -> answers({Ip, Port}).
+
+
+-spec fixed_port(node(), inet:ip_address()) -> inet:port_number() | none | unknown.
+fixed_port(Node, Ip) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),
     case net_kernel:epmd_module() of
         erl_epmd ->
             case erl_epmd:listen_port_please(Name, Host) of
-                {ok, 0} -> false;
-                {ok, FixedPort} -> answers({Ip, FixedPort})
+                {ok, 0} -> none;
+                {ok, Port} -> Port
             end;
-        %% Without the port, we can't tell whether the machine is dead.
         _ ->
             case within(fun() -> custom_port(Name, Host, Ip) end, unknown, ?PROMPT_MS_MAX) of
-                {port, Port} -> answers({Ip, Port});
-                _ -> true
+                {port, Port} -> Port;
+                _ -> unknown
             end
     end.
 

@@ -1,7 +1,7 @@
 //! Closes a connection if the machine at its other end is dead.
 //!
 //! A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
-//! connections. `cluster_host_probe.erl` in the Elixir package does the same.
+//! connections. `cluster_host_probe.erl` in the Elixir package does the same, and both are tested with `machine/cases.txt`.
 
 use std::{
     io::{self, ErrorKind},
@@ -25,8 +25,18 @@ const PROMPT_MAX: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_250);
 /// Timeout for the calls to the local node. A check that takes this long proves nothing, because we were paused.
 const CHECK_MAX: Duration = Duration::from_secs(2);
-/// A harmless request. epmd logs an error for a connection that sends none.
-const EPMD_NAMES: &[u8] = &[0, 1, 110];
+/// A harmless request for a node's port. epmd logs an error if a connection sends none, or if it closes during an answer
+/// that takes several writes, as the list of names does.
+const EPMD_REQUEST: &[u8] = b"\x00\x13\x7acluster_host_probe";
+
+/// Where a node's machine may show a sign of life.
+struct Ports {
+    /// The other end of the connection.
+    peer: SocketAddr,
+    /// The port that all nodes listen at, if it's fixed.
+    fixed: Option<u16>,
+    epmd: u16,
+}
 
 pub(super) async fn disconnect_if_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) {
     if !is_dead(rpc, dialer, node).await {
@@ -60,23 +70,27 @@ async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
     let Some(peer) = info.ok().as_ref().and_then(peer_address) else { return false };
 
     let arguments = vec![name, Term::atom("erlang"), Term::atom("node"), Term::List(Vec::new())];
-    let mut ping = pin!(rpc.call("erpc", "call", arguments, CHECK_MAX));
+    let ping = rpc.call("erpc", "call", arguments, CHECK_MAX);
+    let ports = Ports { peer, fixed: dialer.port, epmd: dialer.epmd_port };
+    is_machine_silent(ping, ports).await && started.elapsed() < CHECK_MAX
+}
+
+/// Whether `ping` doesn't end, and none of the ports answers.
+async fn is_machine_silent(ping: impl Future, Ports { peer, fixed, epmd }: Ports) -> bool {
+    let mut ping = pin!(ping);
     if timeout(PROMPT_MAX, &mut ping).await.is_ok() {
         return false;
     }
 
     // The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after
     // which its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
-    let at = |port| {
-        is_silent(SocketAddr::new(peer.ip(), port), if port == dialer.epmd_port { EPMD_NAMES } else { &[] })
-    };
-    let ports = async {
-        tokio::join!(at(peer.port()), at(dialer.port.unwrap_or_else(|| peer.port())), at(dialer.epmd_port))
-    };
+    let at =
+        |port| is_silent(SocketAddr::new(peer.ip(), port), if port == epmd { EPMD_REQUEST } else { &[] });
+    let ports = async { tokio::join!(at(peer.port()), at(fixed.unwrap_or_else(|| peer.port())), at(epmd)) };
     tokio::select! {
         biased;
         _answer = ping => false,
-        silent = ports => silent == (true, true, true) && started.elapsed() < CHECK_MAX,
+        silent = ports => silent == (true, true, true),
     }
 }
 
@@ -118,3 +132,6 @@ fn peer_address(info: &Term) -> Option<SocketAddr> {
     };
     matches!(protocol.as_atom()?, "tcp" | "tls").then_some(SocketAddr::new(ip, number(port)?))
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
