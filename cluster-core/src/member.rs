@@ -104,8 +104,8 @@ pub struct SavedEvidence {
     /// Whether every report of the member is a heartbeat, rather than an entry in a list.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub heartbeats_only: bool,
-    /// Whether the daemon's Erlang connector leaves the node out, because it takes no Erlang connections. The Elixir
-    /// package reads this.
+    /// Whether the daemon's Erlang connector leaves the node out, because it takes no Erlang connections. Unlike the
+    /// other keys, this one is stable on `run --stdio`, where the Elixir package reads it.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub foreign: bool,
     /// Present if the addresses and attributes have several origins, or a list reports a failing check.
