@@ -101,6 +101,15 @@ defmodule FailureDetectorTest do
     wait_until(fn -> member(by_secret, by_cookie) && member(by_secret, by_libcluster) end)
   end
 
+  test "the migration guide's exact secret keeps a node with those that have libcluster's" do
+    gossip =
+      &[topologies: [shop: [strategy: &1, config: [multicast_if: "127.0.0.1", port: 45_872, secret: &2]]]]
+
+    old = start_clustered("old", gossip.(Cluster.Strategy.AuthenticatedGossip, "key\n"))
+    new = start_clustered("new", gossip.("authenticated_gossip", exact: "key\n"))
+    wait_for_cluster([old, new])
+  end
+
   test "disconnect_after is refused where it cannot work" do
     a = start("a")
     shop = [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]]]
