@@ -285,7 +285,8 @@ is_possible(Node) ->
                ?MISSING_VALUE
                "@)[\\pL\\pN_][\\pL\\pN_.+/#-]*@",
     Label = "[_-]*[\\pL\\pN][\\pL\\pN_-]*",
-    HostName = ["(?!" ?MISSING_VALUE "(\\.|\\z))(?=.*\\pL|[^.]{12,}\\z)", Label, "(\\.", Label, ")*\\.?"],
+    Port = "0*([0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])\\z",
+    HostName = ["(?!" ?MISSING_VALUE "(\\.|\\z))(?!", Port, ")(?=.*\\pL|[^.]+\\z)", Label, "(\\.", Label, ")*\\.?"],
     IsAddress = fun([_, Host]) -> element(1, inet:parse_strict_address(unicode:characters_to_list(Host))) =:= ok end,
     matches(Node, [Basename, HostName]) orelse
     (matches(Node, [Basename, "[^@]+"]) andalso IsAddress(string:split(text(Node), "@"))).
