@@ -62,10 +62,15 @@ fn refused_requests(reply: fn() -> Reply) -> usize {
     server.requests().len()
 }
 
-/// The bodies are the examples in the API references of EC2 and ECS.
+/// The bodies are the examples in the API references of EC2 and ECS. Compute Engine's code follows a long message.
 #[test]
 fn a_throttled_source_gets_one_request_per_interval() {
-    let throttling: [fn() -> Reply; 4] = [
+    let throttling: [fn() -> Reply; 5] = [
+        || {
+            let message = "Quota exceeded. ".repeat(30);
+            let error = json!({ "errors": [{ "message": message, "reason": "rateLimitExceeded" }] });
+            Reply::new(403, json!({ "error": error }).to_string())
+        },
         || Reply::new(429, ""),
         || Reply::new(503, "").header("retry-after", "1"),
         || {

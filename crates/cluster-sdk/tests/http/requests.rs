@@ -155,13 +155,14 @@ async fn unchanged_response_is_taken_from_the_cache() {
     assert!(!server.requests().last().unwrap().headers.contains_key("if-none-match"));
 }
 
-/// The codes are those in AWS's lists of common errors.
+/// The codes are those in AWS's lists of common errors, and on Compute Engine's page about rate quotas.
 #[tokio::test]
 async fn only_a_refusal_that_is_not_throttling_is_a_denial() {
     for (status, body, is_denied) in [
         (401, "", true),
         (403, "", true),
         (403, "<Code>RequestThrottled</Code>", false),
+        (403, r#"{"error":{"errors":[{"reason":"rateLimitExceeded"}]}}"#, false),
         (400, r#"{"__type":"AccessDeniedException"}"#, true),
         (400, r#"{"__type":"ClusterNotFoundException"}"#, false),
         (404, "", false),
