@@ -9,6 +9,7 @@
 //! | is reported | `Confirmed` |
 //! | answers the failure detector, after it was learned from a seed | `Confirmed`, until it stops answering |
 //! | is missing from a complete answer | `Missing`; if it was leaving or not ready, it has left |
+//! | is lacking from any list, complete or not | *unlisted* too, which lets a goodbye, an operator or an hour down remove it |
 //! | is not reported again within its time to live | `Silent` |
 //! | was known before the daemon restarted | `Restored` |
 //! | was reported by a source that was replaced | `Replaced` |

@@ -63,7 +63,8 @@ pub struct TopologySpec {
     /// applies while all parts are.
     pub parts_may_be_empty: bool,
     /// How many nodes the strategy may report, which bounds memory. A longer list is refused. Where nodes arrive one at
-    /// a time, new ones are ignored instead, and those that have been silent longest are removed.
+    /// a time, new ones are ignored instead, and those that have been silent longest are removed. Together with the
+    /// nodes that the lists have dropped, a topology holds at most twice as many.
     pub members_max: usize,
 }
 
@@ -434,6 +435,7 @@ impl Topology {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
             }
             node.paused_at = None;
+            node.unlisted_since = None;
             node.is_learned = false;
             self.unconfirmed.insert(name.clone());
             self.held.remove(name);
@@ -633,21 +635,7 @@ impl Topology {
         while self.is_running()
             && let Some(node) = self.next_removal(now)
         {
-            let name = node.node.name();
-            let change = match node.status {
-                // A silent node normally stays for an hour. If it was due the moment it fell silent, it had said
-                // goodbye.
-                Status::Unconfirmed { absence: Absence::Silent, since } if node.removed_at == Some(since) => {
-                    NodeChange::left(name)
-                }
-                Status::Unconfirmed { absence: Absence::Silent, .. } => {
-                    NodeChange::because(name, ReasonCode::Expired.because("down for too long"))
-                }
-                _ => NodeChange::because(
-                    name,
-                    ReasonCode::Missing.because("no longer reported by its strategy"),
-                ),
-            };
+            let change = NodeChange::because(node.node.name(), node.removal_reason());
             self.remove(&change.node);
             changes.push(change);
         }

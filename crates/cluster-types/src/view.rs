@@ -123,7 +123,8 @@ impl View {
         }
     }
 
-    /// Creates a partial view. Nodes that it does not contain do not change.
+    /// Creates a partial view. A node that it lacks stays until it says goodbye, is forgotten, or has been down for an
+    /// hour. A partial view without any nodes reports a failure, and changes nothing.
     pub fn partial(nodes: impl IntoIterator<Item = Node>) -> Self {
         Self { completeness: Completeness::Partial, ..Self::complete(nodes) }
     }

@@ -264,8 +264,11 @@ impl Rules {
             let was_leaving = before.topologies.iter().any(|report| report.readiness == Readiness::Leaving);
             let is_due = missing.is_some_and(|missing| {
                 let is_first_answer = missing.since == now;
+                // Even while the source fails, a node that its last list lacked goes after an hour down (rule 3).
+                let is_dead = answer.is_none_or(|(_, answers)| !answers);
                 has_left
                     || may_be_down
+                    || (is_dead && now >= missing.since + Duration::from_hours(1))
                     || (was_leaving && is_first_answer)
                     || (self.answering_since.is_some() && now >= missing.removed_at(self.started_at))
             });

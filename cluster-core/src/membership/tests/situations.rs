@@ -608,6 +608,17 @@ fn a_list_or_a_registry_is_unreachable_for_an_hour() {
 }
 
 #[test]
+fn lists_stay_incomplete() {
+    let mut cluster = Scenario::with(NONE, "a b");
+    cluster.list_some("a");
+    cluster.wait(86_400);
+    cluster.check_no_events();
+    cluster.forget("a");
+    cluster.forget("b");
+    cluster.check("a");
+}
+
+#[test]
 fn the_daemon_runs_out_of_file_descriptors_or_buffers() {
     let mut cluster = Scenario::with(Tcp, "a b");
     for (availability, health) in
