@@ -20,6 +20,7 @@
 //! The local node goes through the same states, so that its daemon sees what the others see. But it doesn't count toward
 //! `members_max`, and is never shown as missing.
 
+mod answers;
 mod learning;
 mod parts;
 mod prune;

@@ -24,9 +24,11 @@ use cluster_types::{
 use crate::{
     member::{Member, dns_label},
     member_map::differences,
-    reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach, SETTLE_TIME},
+    outage::{Outage, OutageKind},
+    reach::{LOSS_SPREAD_MAX, Reach, SETTLE_TIME},
     service::{Preference, ServiceQuery},
     snapshot::Snapshot,
+    undescribed::Group,
     unknown::{Scope, Unknown},
 };
 
@@ -261,10 +263,9 @@ impl<'a> Selected<'a> {
         }
 
         // A broken topology concerns only its own services, and those that no other topology has.
-        let is_own_source = |name: &TopologyName| {
-            instances.is_named(name)
-                || members.iter().any(|member| member.topologies.iter().any(|it| it.name == *name))
-        };
+        let reporting: BTreeSet<_> =
+            members.iter().flat_map(|member| member.topologies.iter()).map(|it| &it.name).collect();
+        let is_own_source = |name: &TopologyName| instances.is_named(name) || reporting.contains(name);
         let has_own_source = snapshot.topologies.keys().any(is_own_source);
         let is_source = |name: &TopologyName| !has_own_source || is_own_source(name);
         let mut sources = snapshot.topologies.iter().filter(|(name, _)| is_source(name));
@@ -278,9 +279,10 @@ impl<'a> Selected<'a> {
             members: &members,
             has_answer: !groups.up.is_empty() && !is_starting(),
             is_source: &is_source,
-            may_match: &|member| !matches!(instances, Instances::Node(_)) && has_no_service(member),
+            may_match: &|_| true,
         };
-        let unknown = scope.unknown(snapshot, now);
+        let may_join = |group: &Group| !group.has_service && !matches!(instances, Instances::Node(_));
+        let unknown = scope.unknown_among(may_join, snapshot, now);
 
         // Tags, roles and attributes may have moved while the daemon didn't run.
         let may_have_moved = (tag.is_some() || !attributes.is_empty())
@@ -306,7 +308,9 @@ impl<'a> Selected<'a> {
     #[must_use]
     pub fn expiry(snapshot: &Snapshot, instances: Instances<'_>, now: Instant) -> Option<Instant> {
         let reach = &snapshot.reach;
-        let members = instances.members(snapshot).chain(snapshot.undescribed());
+        // A member that has never answered is no endpoint, so its time only matters once it has gone silent.
+        let silent = reach.undescribed.groups().filter(|(group, _)| group.outage == OutageKind::Silent);
+        let members = instances.members(snapshot).chain(silent.flat_map(|(_, names)| snapshot.named(names)));
         let outages = members.filter_map(|member| reach.outage(member));
         let ends = outages
             .flat_map(|outage| [LOSS_SPREAD_MAX, PANIC_MAX, STALE_MAX].map(|time| outage.since + time));

@@ -44,12 +44,14 @@ mod name_set;
 mod node_update;
 mod observation;
 mod obstacle;
+mod outage;
 mod queue;
 mod reach;
 mod service;
 mod snapshot;
 mod status;
 mod suspicion;
+mod undescribed;
 mod unknown;
 
 pub use cluster_types::{

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use cluster_types::{NodeName, TopologyName};
 use imbl::OrdMap;
 
-use crate::{member::Member, name_set::NameSet};
+use crate::{member::Member, name_set::NameSet, outage::Outage, undescribed::Undescribed};
 
 /// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.
@@ -28,7 +28,7 @@ pub struct Reach {
     /// is not among them.
     pub(crate) outages: OrdMap<NodeName, Outage>,
     /// Those of them that have never answered, and so haven't told us their attributes.
-    pub(crate) undescribed: NameSet,
+    pub(crate) undescribed: Undescribed,
     /// Members whose roles don't count until they answer, because another member has claimed one of them, or because
     /// their daemon is gone.
     pub(crate) contested: NameSet,
@@ -53,33 +53,6 @@ pub struct Reach {
     pub(crate) cut_off_at: Option<Instant>,
     /// When it last gained contact.
     pub(crate) connected_at: Option<Instant>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Outage {
-    pub(crate) kind: OutageKind,
-    /// When the member went down, or was discovered.
-    pub(crate) since: Instant,
-    /// Whether the member runs on the daemon's own machine.
-    pub(crate) is_nearby: bool,
-    /// Whether the member was already down when the daemon restarted, and the daemon wasn't isolated. A restart
-    /// interrupts all contact, but can't be the cause of such an outage.
-    pub(crate) predates_restart: bool,
-}
-
-/// Why the daemon has no contact with a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OutageKind {
-    /// The first probe or connection attempt hasn't ended.
-    Awaited,
-    /// The member answers again, and only flap damping keeps it down.
-    Recovering,
-    /// The failure detector or a connector has lost the member, whose application may well run on.
-    Unreachable,
-    /// Its heartbeats have stopped. If the network has failed, those of the others are about to be missed too.
-    Silent,
-    /// Its daemon doesn't seem to run. A firewall looks the same, but is only likely if all members are affected.
-    Stopped,
 }
 
 impl Reach {

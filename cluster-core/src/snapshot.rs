@@ -61,9 +61,9 @@ impl Snapshot {
         self.members.local()
     }
 
-    /// Returns the listed members that have never answered.
-    pub(crate) fn undescribed(&self) -> impl Iterator<Item = &Member> {
-        self.reach.undescribed.iter().filter_map(|name| self.members.get(name)).map(AsRef::as_ref)
+    /// Returns the members with these names.
+    pub(crate) fn named<'a>(&'a self, names: &'a NameSet) -> impl Iterator<Item = &'a Member> {
+        names.iter().filter_map(|name| self.members.get(name)).map(AsRef::as_ref)
     }
 
     /// Returns the members that are up and not [`unconfirmed`](Self::unconfirmed).

@@ -8,9 +8,7 @@ use std::time::Instant;
 use cluster_types::{NodeName, TopologyName};
 
 use crate::{
-    member::Member,
-    reach::{LOSS_SPREAD_MAX, OutageKind},
-    snapshot::Snapshot,
+    member::Member, outage::OutageKind, reach::LOSS_SPREAD_MAX, snapshot::Snapshot, undescribed::Group,
 };
 
 /// Why members may be up although the daemon doesn't show them.
@@ -52,6 +50,17 @@ impl Scope<'_> {
     /// Returns why the list may lack members that are up, or `None` if it can be trusted.
     #[must_use]
     pub fn unknown(&self, snapshot: &Snapshot, now: Instant) -> Option<Unknown> {
+        self.unknown_among(|_| true, snapshot, now)
+    }
+
+    /// Like [`unknown`](Self::unknown), but of the members that have never answered, only reads the groups that `may_join`
+    /// the list.
+    pub(crate) fn unknown_among(
+        &self,
+        may_join: impl Fn(&Group) -> bool,
+        snapshot: &Snapshot,
+        now: Instant,
+    ) -> Option<Unknown> {
         let reach = &snapshot.reach;
         if self.has_answer && !reach.is_settling(now) {
             return None;
@@ -67,11 +76,17 @@ impl Scope<'_> {
         }
 
         // A node that has never answered hasn't told us its attributes, so it could still turn out to match.
-        let undescribed = Vec::from_iter(snapshot.undescribed().filter(|member| {
-            (self.may_match)(member)
-                && member.topologies.iter().any(|topology| (self.is_source)(&topology.name))
-        }));
-        for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
+        let is_relevant = |group: &Group| may_join(group) && group.topologies.iter().any(self.is_source);
+        let groups = Vec::from_iter(reach.undescribed.groups().filter(|(group, _)| is_relevant(group)));
+        let matching = |names| snapshot.named(names).filter(|member| (self.may_match)(member));
+
+        // With lasting contact to other machines, only these two kinds of outage can leave a doubt.
+        let has_lasting_contact = reach.reaches_remote && !reach.is_settling(now);
+        let doubtful = groups.iter().filter(|(group, _)| {
+            !has_lasting_contact || matches!(group.outage, OutageKind::Awaited | OutageKind::Silent)
+        });
+        let undescribed = doubtful.flat_map(|(_, names)| matching(*names));
+        for outage in self.members.iter().copied().chain(undescribed).filter_map(|it| reach.outage(it)) {
             // It answers, so we know all about it.
             if outage.kind == OutageKind::Recovering {
                 continue;
@@ -88,9 +103,10 @@ impl Scope<'_> {
             }
         }
 
-        match (self.members, undescribed.first()) {
-            ([], Some(member)) => Some(Unknown::Undescribed(member.name.clone())),
-            _ => None,
+        if !self.members.is_empty() {
+            return None;
         }
+        let firsts = groups.iter().filter_map(|(_, names)| matching(*names).next());
+        firsts.map(|member| &member.name).min().cloned().map(Unknown::Undescribed)
     }
 }

@@ -15,6 +15,7 @@ use cluster_types::{
 use tracing::debug;
 
 use super::{
+    answers::Answers,
     parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
     reported_node::{Absence, ReportedNode, Status},
@@ -23,6 +24,7 @@ use crate::{
     connections::{ConnectorId, Recovery},
     member::MemberTopology,
     queue::Queue,
+    status::{MissingNode, NAMES_SHOWN_MAX},
 };
 
 /// Shortest interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.
@@ -89,6 +91,8 @@ pub(crate) struct Topology {
     pub(super) unconfirmed: BTreeSet<NodeName>,
     /// Those of them that only empty answers have lacked. Every input asks whether there are any.
     pub(super) held: BTreeSet<NodeName>,
+    /// It's only kept up to date with [`TopologySpec::expects_answers`].
+    pub(crate) answers: Answers,
     pub(super) parts: Parts,
     pub(super) trouble: Trouble,
     /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
@@ -117,6 +121,8 @@ pub(crate) struct Topology {
     removals: Queue,
     /// When the strategy stopped. Until it runs again, no time passes for its nodes.
     stopped_at: Option<Instant>,
+    /// Whether a remote node has been decided about or removed since [`Topology::take_missing`].
+    has_changed: bool,
 }
 
 /// Whether the strategy says that it has a problem. Only a source without parts can fail that way, because nothing says
@@ -191,6 +197,7 @@ impl Topology {
             nodes: BTreeMap::new(),
             unconfirmed: BTreeSet::new(),
             held: BTreeSet::new(),
+            answers: Answers::default(),
             parts: Parts::default(),
             trouble: Trouble::None,
             awaits_list: true,
@@ -206,6 +213,7 @@ impl Topology {
             expiry_due: None,
             removals: Queue::default(),
             stopped_at: None,
+            has_changed: true,
         }
     }
 
@@ -345,6 +353,16 @@ impl Topology {
         remote.filter_map(|name| self.nodes.get_key_value(name))
     }
 
+    /// Describes the first of those nodes, unless none can have changed since the last call.
+    pub(crate) fn take_missing(&mut self) -> Option<Vec<MissingNode>> {
+        std::mem::take(&mut self.has_changed).then(|| self.missing())
+    }
+
+    pub(crate) fn missing(&self) -> Vec<MissingNode> {
+        let all = self.unconfirmed().filter_map(|(_, node)| node.missing(&self.spec.prune));
+        all.take(NAMES_SHOWN_MAX).collect()
+    }
+
     /// Whether we're holding on to nodes although every answer since their last one has been empty.
     pub(crate) fn is_held(&self) -> bool {
         self.held.iter().any(|name| !self.is_local(name))
@@ -402,6 +420,7 @@ impl Topology {
         self.set_removal(node, None);
         self.unconfirmed.remove(node);
         self.held.remove(node);
+        self.answers.set(node, None);
         let removed = self.nodes.remove(node);
         if self.is_local(node) {
             self.removed_local = removed;
@@ -473,6 +492,7 @@ impl Topology {
     pub(crate) fn set_local(&mut self, name: &NodeName) {
         self.forget_local();
         self.local = Some(name.clone());
+        self.has_changed = true;
     }
 
     /// Forgets everything that the source has said about the local node.
@@ -483,8 +503,9 @@ impl Topology {
         self.removed_local = None;
     }
 
-    /// Schedules or cancels a node's removal.
+    /// Schedules or cancels a node's removal. Every change to a node ends here.
     pub(crate) fn set_removal(&mut self, name: &NodeName, at: Option<Now>) {
+        self.has_changed |= !self.is_local(name);
         if let Some(node) = self.nodes.get_mut(name) {
             let old = std::mem::replace(&mut node.removed_at, at);
             self.removals.reschedule(name, old.map(|at| at.instant), at.map(|at| at.instant));

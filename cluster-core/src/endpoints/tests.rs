@@ -1,12 +1,15 @@
 //! The endpoint rules in `docs/reference/membership.md`, with a real membership of a list, in virtual time.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant, SystemTime},
+};
 
 use super::{EndpointCount, Instances, Selected};
 use crate::{
     Backoff,
     Liveness::{self, Frozen, Stopped, Unreachable},
-    Membership, Node, NodeName, Now, Observation, Report, ServiceQuery, Snapshot, TopologyName, View,
+    Membership, Node, NodeName, Now, Observation, Report, Scope, ServiceQuery, Snapshot, TopologyName, View,
     membership::{
         ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent, SeedStatus, TestedHosts,
         TopologySpec,
@@ -782,4 +785,36 @@ fn a_local_node_without_a_service_concerns_only_the_topologies_that_list_it() {
     daemon.membership.set_local(Node::new(name("w3")).with_not_ready(), daemon.now);
     let after = daemon.check("list", "").membership.snapshot();
     assert_eq!(Selected::changed_services(&before, &after), Some(["list".to_owned()].into()));
+}
+
+/// `status` asks about every service, so reading all such members for each one would take quadratic time.
+#[test]
+fn a_query_skips_the_unanswered_members_that_cannot_matter_to_it() {
+    let mut daemon = Daemon::formed(None);
+    let silent = Vec::from_iter((0..100).map(|number| {
+        Node::try_new(&format!("n@10.1.0.{number}")).unwrap().attribute("service", &format!("s{number}"))
+    }));
+    let view = View::complete(ALL.split(' ').map(name).map(Node::new).chain(silent.clone()));
+    daemon.membership.handle_report(&topology(), Report::Reset(view), daemon.now).unwrap();
+    for node in &silent {
+        daemon.membership.handle_observation(node.name(), Observation::Unanswered, daemon.now);
+    }
+    let snapshot = daemon.membership.snapshot();
+
+    let reads = Cell::new(0);
+    let scope = Scope {
+        members: &[snapshot.members.get(silent[0].name()).unwrap().as_ref()],
+        has_answer: false,
+        is_source: &|_| true,
+        may_match: &|_| {
+            reads.set(reads.get() + 1);
+            true
+        },
+    };
+    assert_eq!(scope.unknown(&snapshot, daemon.now.instant), None);
+    assert_eq!(reads.get(), 0);
+
+    // Nor do their timers wake the streams and caches of other services.
+    let web = Instances::Service { name: "w", tag: None };
+    assert_eq!(Selected::expiry(&snapshot, web, daemon.now.instant), None);
 }

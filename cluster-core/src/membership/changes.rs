@@ -23,10 +23,11 @@ use super::{
 };
 use crate::{
     connections::{ConnectorId, Demand, Recovery, Sighting, Wanted},
-    discovery::Status,
+    discovery::{Status, Topology},
     event::{Event, EventKind},
     member::{Member, MemberState},
     observation::{Liveness, Observation},
+    undescribed::Group,
 };
 
 /// How far apart the failure detector may report members that a single fault has cut off.
@@ -61,9 +62,17 @@ impl Membership {
         now: Now,
     ) {
         self.handle_input(now, |this| {
-            for (name, topology) in &mut this.topologies {
-                topology.handle_observation(node, &observation, topologies.contains(name), now);
+            for name in topologies {
+                this.holders.add(node, name);
             }
+            this.change_holders(node, |topology| {
+                topology.handle_observation(
+                    node,
+                    &observation,
+                    topologies.contains(&topology.spec.name),
+                    now,
+                );
+            });
 
             // The answer carries the member's current roles, which settles any contest over them.
             if observation.liveness() == Liveness::Alive {
@@ -176,8 +185,8 @@ impl Membership {
             self.expire_overruled(name, &record, now);
         }
 
-        let heartbeats =
-            self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat);
+        let holders = self.holders.of(name).iter().filter_map(|holder| self.topologies.get(holder));
+        let heartbeats = holders.filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat);
         let has_heartbeats = heartbeats.clone().next().is_some();
         if self.is_local(name) || (!is_watched && !has_heartbeats) {
             // Neither the local node nor one that is merely listed needs a record, so it isn't put back.
@@ -223,12 +232,12 @@ impl Membership {
     /// [overruled](Record::overrules) so far. Now that the answers have stopped, it would revive the dead member. If it
     /// was genuine, another one will follow.
     fn expire_overruled(&mut self, name: &NodeName, record: &Record, now: Now) {
-        for topology in self.topologies.values_mut() {
+        self.change_holders(name, |topology| {
             let report = topology.get(name);
             if report.is_some_and(|it| record.overrules(it) && it.node.incarnation() > record.incarnation()) {
                 topology.expire_heartbeat(name, now);
             }
-        }
+        });
     }
 
     /// Rule 9: lets the failure detector's last result stand in for the last heartbeat when it stops watching a member.
@@ -236,11 +245,18 @@ impl Membership {
     /// Heartbeats are rare while the detector watches. The last one can be minutes old, and would otherwise keep a dead
     /// member up for minutes more.
     fn hand_over_to_heartbeats(&mut self, name: &NodeName, last: ProbeStatus, now: Now) {
-        for topology in self.topologies.values_mut() {
-            match last {
-                ProbeStatus::Alive { .. } => topology.renew_heartbeat(name, now.instant),
-                ProbeStatus::Dead { .. } => topology.expire_heartbeat(name, now),
-                _ => {}
+        self.change_holders(name, |topology| match last {
+            ProbeStatus::Alive { .. } => topology.renew_heartbeat(name, now.instant),
+            ProbeStatus::Dead { .. } => topology.expire_heartbeat(name, now),
+            _ => {}
+        });
+    }
+
+    /// Changes each topology that may hold a node, in the order of their names.
+    fn change_holders(&mut self, node: &NodeName, mut change: impl FnMut(&mut Topology)) {
+        for name in self.holders.of(node) {
+            if let Some(topology) = self.topologies.get_mut(name) {
+                change(topology);
             }
         }
     }
@@ -342,11 +358,17 @@ impl Membership {
         self.overview.reach.last_resort.set(node, is_last_resort);
         self.overview.reach.idle.set(node, decision.as_ref().is_some_and(|it| it.is_idle));
 
+        let has_answered = self.records.get(node).and_then(first_answer);
+
         // The decision has one entry for each reporting topology, in the same order.
-        let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
+        self.holders.retain(node, |name| self.topologies.get(name).is_some_and(|it| it.get(node).is_some()));
         let mut is_removed = false;
-        for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {
+        for (name, decided) in self.holders.of(node).iter().zip(decision.iter().flat_map(|it| &it.sources)) {
+            let Some(topology) = self.topologies.get_mut(name) else { continue };
             topology.set_removal(node, decided.removed_at);
+            if topology.spec.expects_answers {
+                topology.answers.set(node, has_answered);
+            }
             is_removed |=
                 topology.is_running() && decided.removed_at.is_some_and(|at| at.instant <= now.instant);
         }
@@ -362,9 +384,9 @@ impl Membership {
         };
 
         self.overview.set(node, standing, now.instant);
-        let is_new =
-            member.as_ref().is_some_and(|it| it.state == MemberState::Discovered && it.incarnation.is_none());
-        self.overview.reach.undescribed.set(node, is_new && outage.is_some());
+        let new =
+            member.as_ref().filter(|it| it.state == MemberState::Discovered && it.incarnation.is_none());
+        self.overview.reach.undescribed.set(node, new.zip(outage).map(|(it, outage)| Group::of(it, outage)));
         match &member {
             // A connection keeps the member serving, but without its daemon, nobody checks its roles or withdraws them.
             Some(_) if (serves || is_last_resort) && has_lost_daemon => {
@@ -408,7 +430,8 @@ impl Membership {
     /// daemon runs answers at once, so a role that several instances share is not affected.
     fn contest_roles(&mut self, claimant: &Member, has_served_until_now: bool) {
         // Only the failure detector can get a confirmation.
-        if !self.topologies.values().any(|topology| topology.spec.uses_failure_detector) {
+        let has_roles = claimant.attributes.get(ROLES_ATTRIBUTE).is_some();
+        if !has_roles || !self.topologies.values().any(|topology| topology.spec.uses_failure_detector) {
             return;
         }
 
@@ -511,6 +534,12 @@ impl Membership {
             at: now.wall,
         });
     }
+}
+
+/// Returns whether a member has ever answered, or `None` until it has missed its first probe.
+fn first_answer(record: &Record) -> Option<bool> {
+    let is_known = record.has_answered() || record.probe() == ProbeStatus::Unanswered;
+    is_known.then(|| record.has_answered())
 }
 
 /// Whether the record suggests that a connection attempt would fail.

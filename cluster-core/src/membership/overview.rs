@@ -13,7 +13,8 @@ use super::decision::Contact;
 use crate::{
     member::{Member, MemberState},
     name_set::NameSet,
-    reach::{Outage, OutageKind, Reach},
+    outage::{Outage, OutageKind},
+    reach::Reach,
 };
 
 #[derive(Debug, Default)]

@@ -62,6 +62,7 @@ impl Membership {
             let (node, is_heartbeat) = origins::reported(member, &report.name);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
+            self.holders.add(&member.name, &report.name);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
             }

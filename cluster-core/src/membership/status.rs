@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_types::{Health, Now, Reason, TopologyName};
 
-use super::{Membership, evidence::ProbeStatus};
+use super::Membership;
 use crate::{
     connections::{Connector, UNMANAGED_MAX},
     discovery::Topology,
@@ -27,12 +27,17 @@ impl Membership {
         self.overview.reach.unjoined = unjoined.map(|(name, _)| name.clone()).collect();
         self.overview.reach.awaits_seeds = self.topologies.values().any(Topology::awaits_seeds);
 
+        // This runs after every input, so it must not read the nodes of the topologies that the input didn't touch.
+        let missing = Vec::from_iter(self.topologies.values_mut().map(Topology::take_missing));
         let mut changed = Vec::new();
-        for (name, topology) in &self.topologies {
-            let old = self.statuses.get(name);
-            let new = self.status(topology, old.map(Arc::as_ref), now);
-            if old.is_none_or(|old| **old != new) {
-                changed.push((name.clone(), new));
+        for ((name, topology), missing) in self.topologies.iter().zip(missing) {
+            let old = self.statuses.get(name).map(Arc::as_ref);
+            let new = self.status_without_missing(topology, old, now);
+            let old_missing = old.map_or(&[][..], |old| &old.missing);
+            let has_same_missing = missing.as_ref().is_none_or(|missing| missing == old_missing);
+            if !has_same_missing || old.is_none_or(|old| without_missing(old) != new) {
+                let missing = missing.unwrap_or_else(|| old_missing.to_vec());
+                changed.push((name.clone(), TopologyStatus { missing, ..new }));
             }
         }
 
@@ -64,9 +69,13 @@ impl Membership {
         });
     }
 
-    fn status(&self, topology: &Topology, old: Option<&TopologyStatus>, now: Now) -> TopologyStatus {
+    fn status_without_missing(
+        &self,
+        topology: &Topology,
+        old: Option<&TopologyStatus>,
+        now: Now,
+    ) -> TopologyStatus {
         let connector = self.connector(topology);
-        let missing = topology.unconfirmed().filter_map(|(_, node)| node.missing(&topology.spec.prune));
         let unmanaged = connector.into_iter().flat_map(|connector| connector.unmanaged());
         let (health, reason) = self.health(topology);
         TopologyStatus {
@@ -79,7 +88,7 @@ impl Membership {
             heartbeat_timeout_ms: topology
                 .ttl()
                 .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
-            missing: missing.take(NAMES_SHOWN_MAX).collect(),
+            missing: Vec::new(),
             unmanaged: unmanaged.take(NAMES_SHOWN_MAX).cloned().collect(),
         }
     }
@@ -112,7 +121,7 @@ impl Membership {
                 Health::Degraded,
                 Some(Reason::new(reason).with_help("check that it lists only live connections")),
             )
-        } else if topology.spec.expects_answers && self.has_only_unanswered_peers(topology) {
+        } else if topology.spec.expects_answers && topology.answers.are_all_missed() {
             let reason = Reason::new("none of the listed nodes has answered").with_help(
                 "check that they run, and that the list has the names that they give themselves; or use it as seeds",
             );
@@ -121,17 +130,13 @@ impl Membership {
             (health, reason)
         }
     }
+}
 
-    /// Whether some listed peer has missed its first probe, and none has ever answered.
-    fn has_only_unanswered_peers(&self, topology: &Topology) -> bool {
-        let peers = topology.names().filter(|name| !topology.is_local(name));
-        let mut has_missed_probe = false;
-        for record in peers.filter_map(|name| self.records.get(name)) {
-            if record.has_answered() {
-                return false;
-            }
-            has_missed_probe |= matches!(record.probe(), ProbeStatus::Unanswered);
-        }
-        has_missed_probe
+fn without_missing(status: &TopologyStatus) -> TopologyStatus {
+    TopologyStatus {
+        reason: status.reason.clone(),
+        missing: Vec::new(),
+        unmanaged: status.unmanaged.clone(),
+        ..*status
     }
 }

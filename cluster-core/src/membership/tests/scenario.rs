@@ -589,6 +589,10 @@ impl Scenario {
             }
         }
         self.events.extend(self.membership.take_events());
+        for (name, topology) in &self.membership.topologies {
+            assert_eq!(self.membership.statuses[name].missing, topology.missing(), "the status is outdated");
+            assert!(topology.names().all(|node| self.membership.holders.of(node).contains(name)));
+        }
     }
 
     /// A BEAM node closes a connection once the machine hasn't answered for 1.5 s.

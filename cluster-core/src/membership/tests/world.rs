@@ -425,6 +425,10 @@ impl World {
 
     /// Takes the events and effects, writes them to the output, and checks them.
     fn observe(&mut self) {
+        for (name, topology) in &self.membership.topologies {
+            assert_eq!(self.membership.statuses[name].missing, topology.missing(), "the status is outdated");
+            assert!(topology.names().all(|node| self.membership.holders.of(node).contains(name)));
+        }
         let events = self.membership.take_events();
         let effects = self.membership.take_effects();
         let second = (self.now - self.begin).as_secs_f64();
