@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_core::{Event, EventKind, Member, Snapshot};
+use cluster_core::{Event, EventKind, Member, Origins, Reason, Snapshot, TopologyStatus};
 use serde::{Deserialize, Serialize};
 
 /// How many events the log has room for in a small cluster. A large one gets four for each member.
@@ -13,6 +13,8 @@ const EVENTS_PER_MEMBER: usize = 4;
 const RETENTION_BYTES_MIN: usize = 8 << 20;
 /// Roughly what an event or a member takes besides its text, in memory and in the journal.
 const OVERHEAD_BYTES: usize = 512;
+/// The same for each of a member's topologies, and for each node in a topology's status.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// Sizes the log for the cluster's recent peak.
 ///
@@ -110,12 +112,68 @@ impl ByteBudget {
 }
 
 fn event_bytes(event: &Event) -> usize {
-    let reason = event.reason.as_ref().map_or(0, |reason| reason.message().len());
-    reason + event.member.as_deref().map_or(OVERHEAD_BYTES, member_bytes)
+    reason_bytes(event.reason.as_ref())
+        + event.member.as_deref().map_or(OVERHEAD_BYTES, member_bytes)
+        + event.status.as_deref().map_or(0, status_bytes)
 }
 
 fn member_bytes(member: &Member) -> usize {
     let attributes = member.attributes.iter().map(|(key, value)| key.len() + value.len());
     let addresses = member.addresses.iter().map(String::len);
-    OVERHEAD_BYTES + member.name.as_str().len() + attributes.chain(addresses).sum::<usize>()
+    let topologies = member.topologies.iter().map(|it| entry_bytes(it.name.as_str(), it.reason.as_ref()));
+    let origins = member.evidence.origins.as_deref().map_or(0, origins_bytes);
+    let lists: usize = attributes.chain(addresses).chain(topologies).sum();
+    OVERHEAD_BYTES + member.name.as_str().len() + reason_bytes(member.reason.as_ref()) + lists + origins
+}
+
+fn origins_bytes(origins: &Origins) -> usize {
+    let by_topology = origins.listed_addresses.iter().chain(&origins.heartbeat_addresses);
+    let addresses = by_topology.flat_map(|(name, all)| all.iter().map(String::as_str).chain([name.as_str()]));
+    let failures = origins.listed_failures.iter().flat_map(|(name, it)| [name.as_str(), it.as_str()]);
+    let own = origins.own_addresses.iter().chain(&origins.own_attributes).map(String::as_str);
+    addresses.chain(failures).chain(own).map(str::len).sum()
+}
+
+fn status_bytes(status: &TopologyStatus) -> usize {
+    let missing = status.missing.iter().map(|node| entry_bytes(node.name.as_str(), Some(&node.reason)));
+    missing.chain(status.unmanaged.iter().map(|name| name.as_str().len())).sum()
+}
+
+fn entry_bytes(name: &str, reason: Option<&Reason>) -> usize {
+    ENTRY_OVERHEAD_BYTES + name.len() + reason_bytes(reason)
+}
+
+fn reason_bytes(reason: Option<&Reason>) -> usize {
+    reason.map_or(0, |reason| reason.message().len() + reason.help().map_or(0, str::len))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_core::{
+        Membership, Node, Report, TopologyName, View,
+        membership::{MembershipOptions, TopologySpec},
+    };
+
+    use super::*;
+
+    /// The limit in the manual is about real bytes, so the estimate must not fall behind them as a member grows.
+    #[test]
+    fn the_estimate_covers_the_json_of_members_in_many_topologies() {
+        let now = crate::clock::now();
+        let mut membership = Membership::new(MembershipOptions::default(), now);
+        for number in 0..40 {
+            let name = TopologyName::try_new(&format!("team-{number}")).unwrap();
+            membership.add_topology(TopologySpec::new(name.clone()), now);
+            membership.strategy_started(&name, now);
+            let nodes = (0..5).map(|host| Node::try_new(&format!("app@10.0.0.{host}")).unwrap());
+            for view in [View::complete(nodes), View::complete([])] {
+                membership.handle_report(&name, Report::Reset(view), now).unwrap();
+            }
+        }
+
+        for event in membership.take_events() {
+            let json = serde_json::to_string(&event).unwrap();
+            assert!(json.len() <= event_bytes(&event) * 5 / 4, "{} for {json}", event_bytes(&event));
+        }
+    }
 }
