@@ -23,7 +23,6 @@ mod history;
 mod hold_file;
 mod journal;
 mod load;
-mod pace;
 mod peers;
 mod record;
 mod restore;

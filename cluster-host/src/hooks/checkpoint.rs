@@ -11,11 +11,15 @@ use std::{
 use cluster_core::Cursor;
 use tokio::sync::watch;
 
-use crate::{clock, io::atomic_file::atomic_write};
+use crate::{
+    clock,
+    io::{atomic_file::atomic_write, pace::Pace},
+};
 
 /// The subdirectory of the state directory that holds the files.
 const DIRECTORY: &str = "hooks";
-/// The minimum interval between writes. After a crash, events since the last write are delivered again.
+/// The minimum interval between writes, which [`Pace`] stretches if they go on. After a crash, events since the last
+/// write are delivered again.
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait before retrying a failed write.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,6 +35,7 @@ pub(super) struct Checkpoint {
     saved: Option<Cursor>,
     /// When the next write is allowed.
     next_save: Option<Instant>,
+    pace: Pace,
     /// Whether an event was delivered since the last write.
     has_delivered: bool,
 }
@@ -144,8 +149,9 @@ impl Checkpoint {
     }
 
     fn note_write(&mut self, cursor: Cursor, written: Result<(), String>) -> Result<(), String> {
-        let wait = if written.is_ok() { SAVE_INTERVAL } else { SAVE_RETRY_INTERVAL };
-        self.next_save = Some(clock::now().instant + wait);
+        let now = clock::now().instant;
+        let wait_min = if written.is_ok() { SAVE_INTERVAL } else { SAVE_RETRY_INTERVAL };
+        self.next_save = Some(now + wait_min.max(self.pace.pause_after(FILE_BYTES_MAX, now)));
         if written.is_ok() {
             self.saved = Some(cursor);
             self.has_delivered = false;

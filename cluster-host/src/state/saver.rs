@@ -19,9 +19,8 @@ use super::{
     crashes::Crashes,
     journal::{Journal, OpenJournal, Saved, Written},
     load::Content,
-    pace::Pace,
 };
-use crate::clock;
+use crate::{clock, io::pace::Pace};
 
 const STACK_BYTES: usize = 256 << 10;
 /// A write that takes this long makes the disk slow. A start doesn't wait any longer for the mark to be cleared.

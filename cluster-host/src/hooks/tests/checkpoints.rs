@@ -189,3 +189,19 @@ fn saves_once_for_many_deliveries() {
         assert!(seen.len() as u128 <= intervals + 2, "{seen:?} in {intervals} intervals");
     });
 }
+
+/// The journal allows itself a burst of 16 writes, and then one a second.
+#[test]
+fn saves_no_more_often_than_the_journal() {
+    let scratch = tempfile::tempdir().unwrap();
+    let mut checkpoint = Checkpoint::new(Some(scratch.path()), "hook");
+    let began = crate::clock::now().instant;
+    for revision in 0..20 {
+        checkpoint.create(cursor(revision)).unwrap();
+    }
+
+    // A slow disk only makes the next write later, so this holds however long those have taken.
+    checkpoint.note_delivery();
+    let due = checkpoint.save_due(cursor(20)).unwrap();
+    assert!(due >= began + std::time::Duration::from_secs(20 - 16));
+}

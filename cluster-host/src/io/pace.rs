@@ -1,4 +1,4 @@
-//! Limits how fast the journal is written, so that members that keep changing can't wear out the disk.
+//! Limits how fast a file in the state directory is written, so that members that keep changing can't wear out the disk.
 
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,14 @@ const CREDIT: Duration = Duration::from_secs(16);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// When the writes so far would have ended at the sustained rate.
     busy_until: Option<Instant>,
 }
 
 impl Pace {
     /// Takes in a write, and returns how long to wait before the next one.
-    pub(super) fn pause_after(&mut self, bytes: u64, now: Instant) -> Duration {
+    pub(crate) fn pause_after(&mut self, bytes: u64, now: Instant) -> Duration {
         let earlier = self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
         let own = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_SECOND);
         // What exceeds one pause is forgiven, or a large cluster's start would slow down the next minute's small writes.
