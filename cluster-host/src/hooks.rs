@@ -17,6 +17,7 @@ mod checkpoint;
 mod cloud_event;
 mod delivery;
 mod filter;
+mod resyncs;
 mod runner;
 mod worker;
 
@@ -39,7 +40,10 @@ use tokio::{
 use tracing::warn;
 
 pub(crate) use self::runner::HookRunner;
-use self::worker::{HookContext, HookControl, HookSpec, StopRequest, Worker};
+use self::{
+    resyncs::Resyncs,
+    worker::{HookContext, HookControl, HookSpec, StopRequest, Worker},
+};
 use crate::{
     clock,
     config::{Config, HookConfig},
@@ -62,6 +66,7 @@ pub(crate) struct Hooks {
     api: Option<Address>,
     /// Where the log was before the engine's first events. The first configuration's new hooks begin there.
     first_cursor: Option<Cursor>,
+    resyncs: Arc<Resyncs>,
     running: BTreeMap<String, RunningHook>,
     /// Removed hooks that may still be delivering an event.
     stopping: BTreeMap<String, JoinHandle<()>>,
@@ -107,6 +112,7 @@ impl Hooks {
                 status: Arc::clone(status),
                 cluster: Arc::clone(&cluster),
                 api: self.api.clone(),
+                resyncs: Arc::clone(&self.resyncs),
             };
             let running = self.start(hook, ctx);
             self.running.insert(hook.name.clone(), running);

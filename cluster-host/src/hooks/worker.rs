@@ -21,6 +21,7 @@ use super::{
     cloud_event::{CloudEvent, EventOrigin},
     delivery::Action,
     filter::Filter,
+    resyncs::Resyncs,
 };
 use crate::{
     clock,
@@ -58,6 +59,7 @@ pub(super) struct HookContext {
     pub(super) status: Arc<HookStatuses>,
     pub(super) cluster: Arc<str>,
     pub(super) api: Option<Address>,
+    pub(super) resyncs: Arc<Resyncs>,
 }
 
 /// A hook's settings, and whether it has to stop.
@@ -88,7 +90,7 @@ pub(super) struct HookSpec {
 /// Why the hook runs.
 enum Trigger {
     /// An event matches the filters.
-    Event(CloudEvent),
+    Event(Arc<CloudEvent>),
     /// The hook has this `debounce`, and has not run with its settings yet.
     Start(Duration),
 }
@@ -184,7 +186,7 @@ impl Worker {
     }
 
     /// Waits for the next document to deliver. Returns `None` when the hook should stop.
-    async fn next_document(&mut self) -> Option<CloudEvent> {
+    async fn next_document(&mut self) -> Option<Arc<CloudEvent>> {
         loop {
             let debounce = match (self.next_trigger().await?, self.spec.debounce) {
                 (Trigger::Event(event), None) => return Some(event),
@@ -206,7 +208,7 @@ impl Worker {
     }
 
     /// Waits until matching events have stopped arriving and the members are known, then returns a resync.
-    async fn after_burst(&mut self, debounce: Duration) -> Option<CloudEvent> {
+    async fn after_burst(&mut self, debounce: Duration) -> Option<Arc<CloudEvent>> {
         let mut is_logged = false;
         loop {
             let latest = clock::now().instant + debounce * DEBOUNCES_MAX;
@@ -230,7 +232,7 @@ impl Worker {
                     if self.started.is_some() { "the hook has started" } else { "the members have changed" };
                 let node = self.local_node();
                 let origin = EventOrigin { cluster: &self.ctx.cluster, node: node.as_ref() };
-                let resync = CloudEvent::resync(cursor, &snapshot, reason, origin, now.wall);
+                let resync = self.ctx.resyncs.share(cursor, &snapshot, reason, origin, now.wall);
                 return resync.inspect_err(|error| error!(hook = self.name, err = %error, "bug: cannot write the members as JSON")).ok();
             };
             if !std::mem::replace(&mut is_logged, true) {
@@ -277,7 +279,7 @@ impl Worker {
     }
 
     /// After a crash, returns the next matching event that was saved before it. The event keeps its original ID.
-    fn next_saved_event(&self) -> Option<CloudEvent> {
+    fn next_saved_event(&self) -> Option<Arc<CloudEvent>> {
         let HookContext { log, crashes, cluster, .. } = &self.ctx;
         let revision = crashes.resume_after(self.position())?;
         let mut saved = log.subscribe(Start::After(Cursor { epoch: log.epoch(), revision }));
@@ -288,7 +290,8 @@ impl Worker {
                 if self.spec.filter.matches(event) {
                     let node = self.local_node();
                     // If the event can't be encoded, the resync replaces it.
-                    return CloudEvent::new(cursor, event, EventOrigin { cluster, node: node.as_ref() }).ok();
+                    let origin = EventOrigin { cluster, node: node.as_ref() };
+                    return CloudEvent::new(cursor, event, origin).ok().map(Arc::new);
                 }
             }
         }
@@ -314,7 +317,7 @@ impl Worker {
 
     /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't
     /// keep the batch in memory.
-    fn take_first(&mut self, delivery: Delivery<Event, Snapshot>) -> Option<CloudEvent> {
+    fn take_first(&mut self, delivery: Delivery<Event, Snapshot>) -> Option<Arc<CloudEvent>> {
         let end = self.subscription.cursor();
         let node = self.local_node();
         let cluster = Arc::clone(&self.ctx.cluster);
@@ -329,13 +332,13 @@ impl Worker {
                 // The events before this one do not concern the hook.
                 self.advance(Cursor { epoch: end.epoch, revision: revision.saturating_sub(1) });
                 let cursor = Cursor { epoch: end.epoch, revision };
-                (cursor, CloudEvent::new(cursor, event, origin))
+                (cursor, CloudEvent::new(cursor, event, origin).map(Arc::new))
             }
             Delivery::Resync { snapshot, reason, .. } => {
                 let reason = reason.map(|reason| reason.to_string());
                 let reason = self.resync_reason.clone().or(reason).unwrap_or_default();
                 let time = clock::now().wall;
-                (end, CloudEvent::resync(end, &snapshot, &reason, origin, time))
+                (end, self.ctx.resyncs.share(end, &snapshot, &reason, origin, time))
             }
         };
         if cursor != end {

@@ -1,6 +1,6 @@
 //! The JSON of the events, and the filters.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_core::{Event, EventKind, MemberState, NodeName};
 use expect_test::{Expect, expect};
@@ -12,6 +12,7 @@ use crate::{
     hooks::{
         cloud_event::{CloudEvent, EventOrigin},
         filter::Filter,
+        resyncs::Resyncs,
     },
 };
 
@@ -220,4 +221,21 @@ fn an_event_must_match_all_filters() {
     check_filter("nodes = ['n?@10.0.1.8', 'n1*']", &[1, 2]);
     check_filter("nodes = ['n1']", &[]);
     check_filter("events = ['node_left'], nodes = ['n3@*'], topologies = ['dns']", &[3, 4]);
+}
+
+#[test]
+fn hooks_share_a_resync_until_the_last_one_has_delivered_it() {
+    let resyncs = Resyncs::default();
+    let members = snapshot(9, [bare_member("n1@h", MemberState::Up)]);
+    let origin = EventOrigin { cluster: "shop", node: None };
+    let resync = |revision, reason| resyncs.share(cursor(revision), &members, reason, origin, at(0)).unwrap();
+
+    let first = resync(9, "started");
+    assert!(Arc::ptr_eq(&first, &resync(9, "started")));
+    assert_ne!(first.body, resync(9, "changed").body);
+    assert_ne!(first.body, resync(10, "started").body);
+
+    let delivered = Arc::downgrade(&first);
+    drop(first);
+    assert!(delivered.upgrade().is_none());
 }
