@@ -1,8 +1,9 @@
 //! Config errors and warnings, with line numbers.
 
 use std::{
-    collections::BTreeMap,
-    fmt,
+    collections::{BTreeMap, HashMap},
+    fmt, iter,
+    mem::discriminant,
     ops::Deref,
     path::{Path, PathBuf},
 };
@@ -12,6 +13,9 @@ use cluster_sdk::config::{ConfigError, key_path};
 
 use super::{Config, DiagnosticOrigin, Severity, address::DerivedAddress};
 use crate::text::{joined, prefixed};
+
+/// How many errors about the items of one list are shown. A generated list tends to have the same mistake in all of them.
+const ERRORS_PER_LIST_MAX: usize = 10;
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +60,14 @@ pub(crate) struct LoadedConfig {
 
 /// The line number and byte offset of each key.
 pub(super) type SpanMap = BTreeMap<String, (usize, usize)>;
+
+/// The errors that are alike but for their item's index.
+#[derive(Debug, Default)]
+struct Series {
+    count: usize,
+    /// Where the last one that was kept is. If too many follow, it becomes their summary.
+    last_kept: usize,
+}
 
 impl Diagnostic {
     /// Creates an error about the whole file.
@@ -143,8 +155,8 @@ impl LoadedConfig {
     }
 
     fn position_of(&self, path: &str) -> Option<(usize, usize)> {
-        // A table sorts before its keys, so the last match is the innermost one.
-        self.spans.iter().rfind(|(known, _)| contains(known, path)).map(|(_, position)| *position)
+        let outer = path.rmatch_indices(['.', '[']).filter_map(|(end, _)| path.get(..end));
+        iter::once(path).chain(outer).find_map(|key| self.spans.get(key)).copied()
     }
 
     /// Whether the file contains a key.
@@ -182,6 +194,40 @@ impl LoadedConfig {
         let help = reason.help().map(str::to_owned);
         Diagnostic { origin: DiagnosticOrigin::Plugin, help, ..self.error(path, reason.message()) }
     }
+}
+
+/// Keeps the first errors about the same key in a list's items, and replaces the others with one that counts them.
+pub(super) fn shortened(all: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let mut kept = Vec::new();
+    let mut series = HashMap::<_, Series>::new();
+    for diagnostic in all {
+        // `hosts[1]` and `hosts[2]` are alike, and so are `on_event[1].post` and `on_event[2].post`.
+        let Some((list, item)) = diagnostic.path.rsplit_once('[') else {
+            kept.push(diagnostic);
+            continue;
+        };
+        let key = item.trim_start_matches(|c: char| c.is_ascii_digit());
+        let kind = (discriminant(&diagnostic.severity), discriminant(&diagnostic.origin));
+        let alike = series.entry((list.to_owned(), key.to_owned(), kind)).or_default();
+
+        alike.count += 1;
+        if alike.count <= ERRORS_PER_LIST_MAX + 1 {
+            alike.last_kept = kept.len();
+            kept.push(diagnostic);
+        }
+    }
+
+    for ((list, ..), Series { count, last_kept }) in series {
+        if count > ERRORS_PER_LIST_MAX + 1
+            && let Some(summary) = kept.get_mut(last_kept)
+        {
+            summary.path = list;
+            summary.message =
+                format!("{} more problems in this list aren't shown", count - ERRORS_PER_LIST_MAX);
+            summary.help = None;
+        }
+    }
+    kept
 }
 
 /// Returns whether a path is `outer`, or is inside its table or list.

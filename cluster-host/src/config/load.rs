@@ -3,7 +3,7 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::Read as _,
     mem,
@@ -27,7 +27,7 @@ use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, PluginsConfig, Severity,
     TopologyConfig,
     address::AddressHints,
-    diagnostic::contains,
+    diagnostic::{contains, shortened},
     document::Document,
     hooks,
     problems::Problems,
@@ -117,8 +117,9 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
     }
     registry.apply_config(&loaded.config.plugins);
 
-    let (warnings, errors): (Vec<_>, Vec<_>) =
-        validate(loaded, registry).into_iter().partition(|found| found.severity == Severity::Warning);
+    let (warnings, errors): (Vec<_>, Vec<_>) = shortened(validate(loaded, registry))
+        .into_iter()
+        .partition(|found| found.severity == Severity::Warning);
     loaded.plugin_warnings = [warnings, validate::plugin_warnings(loaded, registry)].concat();
     errors
 }
@@ -174,6 +175,7 @@ fn load(
         }
         errors.push(located);
     }
+    let mut errors = shortened(errors);
     loaded.derived_address = parser.expansion.derived;
 
     // Without the general settings we don't know which plugins are pinned, so we must not load any.
@@ -314,12 +316,14 @@ impl ConfigParser {
 
     /// Returns the first error for each key. An unset environment variable causes follow-on errors about its value.
     fn distinct_errors(&self) -> Vec<ConfigError> {
-        let mut distinct = Vec::<ConfigError>::new();
+        let mut distinct = Vec::new();
+        let mut paths = BTreeSet::new();
         for mut error in self.errors.0.iter().cloned() {
             if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
                 error.path = error.path.replacen("topologies.default.", "", 1);
             }
-            if !distinct.iter().any(|known| known.path == error.path) {
+            let is_first = paths.insert(error.path.clone());
+            if is_first {
                 distinct.push(error);
             }
         }

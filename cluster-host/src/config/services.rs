@@ -3,7 +3,10 @@
 //! Each service is still a node with its own daemon. That daemon sees the file as if its table were `[node]`, and as if
 //! the other tables weren't there. So an error in one table doesn't concern the other services.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use cluster_client::Instance;
 use cluster_detector::PORTS;
@@ -100,14 +103,10 @@ fn conflict(loaded: &LoadedConfig, earlier: &[Config]) -> Option<Diagnostic> {
 }
 
 /// The daemons share most of the file, so they find the same problems there.
-fn without_repeats(all: Vec<Diagnostic>) -> Vec<Diagnostic> {
-    let mut unique = Vec::new();
-    for diagnostic in all {
-        if !unique.contains(&diagnostic) {
-            unique.push(diagnostic);
-        }
-    }
-    unique
+fn without_repeats(mut all: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let mut lines = BTreeSet::new();
+    all.retain(|diagnostic| lines.insert(diagnostic.to_string()));
+    all
 }
 
 impl Document {

@@ -589,3 +589,19 @@ fn a_command_that_is_written_as_a_string_is_not_printed() {
         );
     }
 }
+
+#[test]
+fn a_long_list_of_bad_items_shows_the_first_and_counts_the_rest() {
+    let hosts: Vec<_> = (0..1_000).map(|number| format!("\"host-{number}\",\n")).collect();
+    let text =
+        format!("[topologies.t]\nstrategy = 'epmd'\nconnect = 'none'\nconfig.hosts = [\n{}]", hosts.concat());
+    let mut registry = PluginRegistry::new().with_builtin(strategy_epmd::plugin()).unwrap();
+    let errors = pin_and_validate(&mut parse(&text).unwrap(), &mut registry);
+
+    let (summary, shown) = errors.split_last().unwrap();
+    assert_eq!(Vec::from_iter(shown.iter().filter_map(|error| error.line)), Vec::from_iter(5..15));
+    assert_eq!(
+        summary.to_string(),
+        "host.toml:15: topologies.t.config.hosts: 990 more problems in this list aren't shown"
+    );
+}
