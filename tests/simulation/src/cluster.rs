@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use cluster_core::{Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot};
+use cluster_core::{
+    Event, EventKind, Instances, MemberState, NodeName, Now, PortState, Selected, Snapshot, View,
+};
 use cluster_detector::{Detector, Endpoint, NameConflict, Transport};
 use cluster_sdk::{Operation, host::OperationOutcome};
 use libcluster_engine::controller::{self, DetectorInput, Stop};
@@ -18,6 +20,7 @@ use crate::{
     host::{Application, Datagram, Host, Input},
     options::Options,
     oracle,
+    script::Scripted,
     source::{POLL_INTERVAL, Source},
     store::{Access, Store},
 };
@@ -65,6 +68,8 @@ pub struct Cluster {
     starts: u64,
     hosts: Vec<Host>,
     store: Store,
+    /// The last list of each part of the scripted source.
+    script: Vec<View>,
     /// Senders and receivers between which all packets are lost.
     blocked: BTreeSet<(usize, usize)>,
 }
@@ -106,6 +111,7 @@ impl Cluster {
             starts: 0,
             hosts: Vec::new(),
             store: Store::default(),
+            script: Vec::new(),
             blocked: BTreeSet::new(),
         };
         for host in 0..hosts {
@@ -258,6 +264,25 @@ impl Cluster {
         });
     }
 
+    /// Changes the options of a running daemon's scripted topology, but not its source.
+    pub fn reload_limit(&mut self, host: usize, scripted: Scripted) {
+        self.edit(host, |config| config.options.scripted = Some(scripted));
+    }
+
+    /// Sets the list of one part of the scripted source, and passes it to the daemons that have had their first.
+    pub fn answer(&mut self, view: View) {
+        self.script.retain(|known| known.part != view.part);
+        self.script.push(view.clone());
+
+        let views = [view];
+        for host in 0..self.hosts.len() {
+            if let Some(daemon) = self.hosts[host].process.as_ref().filter(|it| !it.awaits_replay) {
+                daemon.report_script(&views, &self.script);
+                self.follow(host);
+            }
+        }
+    }
+
     /// Changes a running daemon's config file, and reloads it.
     fn edit(&mut self, host: usize, edit: impl FnOnce(&mut Config)) {
         let now = self.hosts[host].clock.at(self.now);
@@ -322,7 +347,11 @@ impl Cluster {
 
     /// Removes a dead member at one daemon, as `cluster-host forget` does.
     pub fn forget(&mut self, at: usize, host: usize) {
-        let name = self.hosts[host].name.clone();
+        self.forget_name(at, self.hosts[host].name.clone());
+    }
+
+    /// Does the same for a node that may have no machine.
+    pub fn forget_name(&mut self, at: usize, name: NodeName) {
         let machine = &mut self.hosts[at];
         if let Some(daemon) = &mut machine.process {
             daemon.forget(name, machine.clock.at(self.now));
@@ -607,6 +636,14 @@ impl Cluster {
                 daemon.handle_answer(answer, now);
                 self.plan(POLL_INTERVAL, host, Input::Poll);
             }
+            Input::Replay => {
+                // A strategy announces all of its parts before any of them answers.
+                let parts = self.script.iter().filter_map(|view| view.part.as_deref());
+                let announced = parts.map(|part| View::partial([]).of_part(part));
+                let views = Vec::from_iter(announced.chain(self.script.iter().cloned()));
+                daemon.awaits_replay = false;
+                daemon.report_script(&views, &self.script);
+            }
         }
         self.follow(host);
     }
@@ -625,6 +662,7 @@ impl Cluster {
                 Work::Multicast(datagram) => self.transmit(host, datagram),
                 Work::Probe(probe) => self.send_probe(host, probe),
                 Work::Poll => self.plan(Duration::ZERO, host, Input::Poll),
+                Work::Replay => self.plan(self.source.delay(), host, Input::Replay),
                 Work::Submit(id, operation) => {
                     self.submit(host, id, operation);
                     has_submitted = true;
@@ -678,7 +716,12 @@ impl Cluster {
                 let other = other.unwrap_or(host);
                 self.plan(wait, host, Input::Connected { operation, other });
             }
-            Operation::Disconnect(node) => {
+            Operation::DisconnectIfDead(node)
+                if self.hosts.iter().any(|it| it.name == node && it.has_power) =>
+            {
+                self.complete(host, operation, OperationOutcome::Retained("its machine answers".into()));
+            }
+            Operation::Disconnect(node) | Operation::DisconnectIfDead(node) => {
                 if let Some(other) = self.hosts.iter().position(|machine| machine.name == node) {
                     self.disconnect(other, host, Duration::from_millis(100));
                     if let Some(daemon) = &mut self.hosts[host].process {
@@ -740,6 +783,21 @@ impl Cluster {
         match self.hosts[host].daemon() {
             Some(daemon) => daemon.state.members.clone(),
             None => panic!("the daemon of host {host} does not run"),
+        }
+    }
+
+    /// Returns the first address of each of a service's endpoints, followed by anything that is doubtful about them.
+    #[must_use]
+    pub fn endpoints(&self, host: usize, service: &str) -> Vec<String> {
+        let snapshot = self.members(host);
+        let instances = Instances::Service { name: service, tag: None };
+        match Selected::new(&snapshot, instances, self.hosts[host].clock.at(self.now).instant) {
+            Ok(Selected { endpoints, is_stale, is_complete }) => {
+                let doubts = [is_stale.then_some("stale"), (!is_complete).then_some("incomplete")];
+                let addresses = endpoints.iter().map(|(_, addresses)| addresses[0]);
+                addresses.chain(doubts.into_iter().flatten()).map(str::to_owned).collect()
+            }
+            Err(unknown) => vec![unknown.to_string()],
         }
     }
 

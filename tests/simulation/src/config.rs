@@ -12,15 +12,16 @@ use cluster_core::{Allow, Backoff, NodeName, TopologyName};
 use cluster_sdk::{ExportKind, LocalNode, Secret, serde_json::json};
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
-    Application, CheckEvent, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-    HealthCheck, Identity, ResolvedPlugin, Seeds, Surroundings,
+    Application, CheckEvent, ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState,
+    DesiredTopology, DetectorOptions, HealthCheck, Identity, ResolvedPlugin, Seeds, Surroundings,
 };
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    options::Options,
-    plugins::{Queue, SEEDS, TCP},
+    options::{ConnectorKind, Options},
+    plugins::{ERLANG, Queue, SEEDS, TCP},
     rules::{GOSSIP, LIST, REGISTRY},
+    script::SCRIPTED,
 };
 
 pub(crate) const DETECTOR_PORT: u16 = 7950;
@@ -55,6 +56,11 @@ impl Config {
                 DesiredTopology { missing_is_leaving, fingerprint: String::new(), ..list },
             );
         }
+        if let Some(scripted) = options.scripted {
+            let topology = self.with_allow(self.topology(Some(SCRIPTED), Seeds::default(), plugins));
+            topologies
+                .insert(name(SCRIPTED), DesiredTopology { members_max: scripted.members_max, ..topology });
+        }
         if options.registers {
             topologies.insert(name(REGISTRY), self.topology(Some(REGISTRY), Seeds::default(), plugins));
         }
@@ -64,7 +70,9 @@ impl Config {
             node: self.node(),
             takes_erlang: false,
             detector: options.detects.then(detector),
-            connectors: Vec::from_iter(options.connects.then(|| connector(&topologies, plugins))),
+            connectors: Vec::from_iter(
+                options.connects.then(|| connector(options.connector, &topologies, plugins)),
+            ),
             topologies,
         }
     }
@@ -90,7 +98,11 @@ impl Config {
         } else {
             self.topology(None, Seeds::List(options.seeds.clone()), plugins)
         };
+        self.with_allow(topology)
+    }
 
+    fn with_allow(&self, topology: DesiredTopology) -> DesiredTopology {
+        let options = &self.options;
         let allow = Allow::try_new(options.allow.as_deref()).unwrap_or_else(|error| panic!("{error}"));
         // The daemon counts `allow` as a part of the source.
         let fingerprint = format!("{} {:?}", topology.fingerprint, options.allow);
@@ -128,14 +140,25 @@ fn detector() -> DetectorOptions {
 }
 
 /// Returns the connector that all topologies share.
-fn connector(topologies: &BTreeMap<TopologyName, DesiredTopology>, plugins: &Queue) -> DesiredConnector {
+fn connector(
+    kind: ConnectorKind,
+    topologies: &BTreeMap<TopologyName, DesiredTopology>,
+    plugins: &Queue,
+) -> DesiredConnector {
+    let name_in_plugin = if kind == ConnectorKind::Erlang { ERLANG } else { TCP };
+    let mut defaults =
+        DesiredConnector::new(resolve(ExportKind::Connector, name_in_plugin, plugins), &name(GOSSIP));
+    if kind == ConnectorKind::Library {
+        defaults.lifetime = ConnectionLifetime::Node;
+    }
+
     DesiredConnector {
         topologies: topologies.keys().cloned().collect(),
         dials_max: const { NonZeroUsize::new(3).unwrap() },
         deadline: Duration::from_secs(2),
         retry: Backoff { first: Duration::from_millis(500), cap: Duration::from_secs(5) },
         list_interval: None,
-        ..DesiredConnector::new(resolve(ExportKind::Connector, TCP, plugins), &name(GOSSIP))
+        ..defaults
     }
 }
 

@@ -33,8 +33,10 @@ use tokio::sync::oneshot;
 
 use crate::{
     config::{Config, DETECTOR_PORT, DETECTOR_SECRET},
-    plugins::{Call, Plugins, SEEDS, TCP},
+    options::ConnectorKind,
+    plugins::{Call, Plugins, SEEDS},
     rules::{GOSSIP, LIST, REGISTRY, Rules},
+    script::{SCRIPTED, is_failure},
     store::{Access, Store},
 };
 
@@ -56,6 +58,8 @@ pub(crate) struct Daemon {
     check: Option<RunningCheck>,
     /// Whether the failure detector's port is open.
     pub(crate) has_port: bool,
+    /// Whether the scripted strategy has started, and has yet to get its first lists.
+    pub(crate) awaits_replay: bool,
     /// Hosts with a connection.
     pub(crate) connections: BTreeSet<usize>,
     pub(crate) cancelled: BTreeSet<u64>,
@@ -89,6 +93,8 @@ pub(crate) enum Work {
     Probe(Probe),
     /// The list's strategy has started, and asks its source.
     Poll,
+    /// The scripted strategy has started, and needs all of the current lists.
+    Replay,
     /// An operation for the connector.
     Submit(u64, Operation),
     Published(Vec<Event>),
@@ -156,10 +162,12 @@ impl Daemon {
             seed,
             waker: Arc::clone(&mail).into(),
         };
+        let keeps_unreachable = config.options.connector == ConnectorKind::Erlang;
         Self {
             controller: Controller::new(start, now),
-            rules: Rules::new(state.members.clone(), now.instant),
+            rules: Rules::new(state.members.clone(), keeps_unreachable, now.instant),
             has_port: true,
+            awaits_replay: false,
             config,
             plugins,
             mail,
@@ -222,6 +230,21 @@ impl Daemon {
         }
     }
 
+    /// Has the scripted strategy report some lists, if it runs. `all` has the last list of each part.
+    pub(crate) fn report_script(&self, views: &[View], all: &[View]) {
+        let Some(host) = self.plugins.host(SCRIPTED) else { return };
+        for view in views {
+            // An oversized list is refused.
+            let _result = host.report(Report::Reset(view.clone()));
+        }
+
+        let is_failing = all.iter().any(is_failure);
+        let mut status =
+            InstanceStatus::new(if is_failing { Health::Degraded } else { Health::Running }, None);
+        status.is_failing = is_failing;
+        host.status(status);
+    }
+
     /// Has the strategy that lists seeds report those in the options, if it runs.
     pub(crate) fn report_seeds(&mut self, now: Now) {
         let options = &self.config.options;
@@ -235,14 +258,14 @@ impl Daemon {
     }
 
     pub(crate) fn complete(&mut self, operation: u64, outcome: OperationOutcome) {
-        if let Some(host) = self.plugins.host(TCP) {
+        if let Some(host) = self.plugins.connector() {
             self.rules.handle_connector();
             host.completed(operation, outcome);
         }
     }
 
     pub(crate) fn report_connection(&mut self, node: NodeName, is_up: bool) {
-        if let Some(host) = self.plugins.host(TCP) {
+        if let Some(host) = self.plugins.connector() {
             self.rules.handle_connector();
             host.connection(ConnectionChange::new(1, node, is_up, None));
         }
@@ -412,6 +435,10 @@ impl Daemon {
             }
             SEEDS => self.report_seeds(now),
             LIST => return work.push(Work::Poll),
+            SCRIPTED => {
+                self.awaits_replay = true;
+                return work.push(Work::Replay);
+            }
             _ => {}
         }
         self.set_health(name, Health::Running);

@@ -64,6 +64,8 @@ pub(crate) enum Input {
     },
     Poll,
     Answer(Option<Vec<Node>>),
+    /// The scripted source gives a new strategy its first lists.
+    Replay,
 }
 
 impl Host {

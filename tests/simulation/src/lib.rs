@@ -25,6 +25,7 @@ mod options;
 mod oracle;
 mod plugins;
 mod rules;
+mod script;
 mod source;
 mod store;
 
@@ -33,6 +34,7 @@ pub use self::{
     daemon::Loss,
     detectors::{Detectors, Finding, Machine},
     erlang::Erlang,
-    options::Options,
+    options::{ConnectorKind, Options},
+    script::{SCRIPTED, Scripted, is_failure},
     source::Source,
 };

@@ -20,12 +20,16 @@ use cluster_sdk::{
 use parking_lot::Mutex;
 use strategy_gossip::protocol::Protocol as GossipProtocol;
 
-use crate::rules::{GOSSIP, LIST, REGISTRY};
+use crate::{
+    rules::{GOSSIP, LIST, REGISTRY},
+    script::SCRIPTED,
+};
 
 /// The strategy that lists seeds.
 pub(crate) const SEEDS: &str = "seeds";
-/// The connector.
+/// The connectors.
 pub(crate) const TCP: &str = "tcp";
+pub(crate) const ERLANG: &str = "erlang";
 
 /// The instances of one daemon. The other strategies have the names of their topologies.
 #[derive(Default)]
@@ -72,6 +76,10 @@ impl Plugins {
         self.hosts.get(name).map(AsRef::as_ref)
     }
 
+    pub(crate) fn connector(&self) -> Option<&dyn HostCallbacks> {
+        self.host(TCP).or_else(|| self.host(ERLANG))
+    }
+
     pub(crate) fn exit(&mut self, name: &str) {
         match name {
             GOSSIP => self.gossip = None,
@@ -87,7 +95,7 @@ impl Plugins {
 impl Plugin for Queue {
     fn describe(&self) -> Result<Vec<Export>, PluginError> {
         let mut exports = Vec::new();
-        for name in [GOSSIP, REGISTRY, LIST, SEEDS] {
+        for name in [GOSSIP, REGISTRY, LIST, SEEDS, SCRIPTED] {
             let mut strategy = Export::new(ExportKind::Strategy, name);
             strategy.announces_local_node = matches!(name, GOSSIP | REGISTRY);
             exports.push(strategy);
@@ -96,6 +104,12 @@ impl Plugin for Queue {
         let mut connector = Export::new(ExportKind::Connector, TCP);
         connector.uses_addresses = true;
         exports.push(connector);
+
+        let mut erlang = Export::new(ExportKind::Connector, ERLANG);
+        erlang.is_erlang = true;
+        erlang.keeps_unreachable = true;
+        erlang.disconnects_dead_nodes = true;
+        exports.push(erlang);
         Ok(exports)
     }
 

@@ -21,6 +21,8 @@ pub(crate) const REGISTRY: &str = "registry";
 /// Inputs that the rules depend on, and the members according to the events.
 #[derive(Debug)]
 pub(crate) struct Rules {
+    /// Whether the connector opts out of rule 9's disconnect.
+    keeps_unreachable: bool,
     snapshot: Snapshot,
     /// Time of the last heartbeat of each node in each topology.
     heartbeats: BTreeMap<(&'static str, NodeName), Instant>,
@@ -59,8 +61,9 @@ struct Missing {
 }
 
 impl Rules {
-    pub(crate) fn new(snapshot: Snapshot, now: Instant) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, keeps_unreachable: bool, now: Instant) -> Self {
         Self {
+            keeps_unreachable,
             snapshot,
             heartbeats: BTreeMap::new(),
             missing: BTreeMap::new(),
@@ -105,6 +108,7 @@ impl Rules {
 
     pub(crate) fn handle_observation(&mut self, name: &NodeName, observation: &Observation, now: Instant) {
         if let Observation::Dead { liveness: Liveness::Unreachable, incarnation } = observation
+            && !self.keeps_unreachable
             && self.answers.get(name).is_some_and(|(_, answers)| *answers)
             && self.member(name).is_some_and(|it| it.is_up() && is_connected_as(it, *incarnation))
         {

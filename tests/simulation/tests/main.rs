@@ -12,4 +12,5 @@ mod restarts;
 mod search;
 mod seed_edits;
 mod seeds;
+mod sources;
 mod watcher;
