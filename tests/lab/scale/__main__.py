@@ -69,10 +69,12 @@ def run(site: Site, shape: Shape, parts: list[str], sizes: list[int]) -> Iterato
     kinds: list[type[Subject]] = [Daemon, *SUBJECTS.values()]
     for kind in kinds:
         operations = [it for part in parts if SUBJECTS.get(part, Daemon) is kind for it in PARTS[part]]
+        if shape.trouble:
+            operations = [it for it in operations if kind is Daemon and it.label in shape.trouble]
         if not operations:
             continue
         with ExitStack() as stack:
-            subjects = [stack.enter_context(kind(site, shape, size)) for size in sizes]
+            subjects = [stack.enter_context(kind(site, shape, shape.members(size))) for size in sizes]
             for operation in operations:
                 yield operation, measure(operation, subjects)
 

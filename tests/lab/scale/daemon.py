@@ -7,8 +7,9 @@ import resource
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from pathlib import Path
 from queue import Queue
 
 from tests.lab.clock import wait_for
@@ -19,6 +20,10 @@ from tests.lab.scale.site import HOOK_PORT, SERVICE, Shape, Site, address, write
 
 # The members of the short list. Each of the last two has a hook.
 FEW = ["plain", "hooked", "debounced"]
+# How many members the long list keeps if the others have topologies of their own.
+LONG_LIST_MIN = 3
+# The daemon allows 64 hooks, and the short list has two.
+FAILING_HOOKS_MAX = 62
 
 numbers = itertools.count(1)
 
@@ -38,8 +43,9 @@ class Daemon(Subject):
         self.streams: dict[str, Iterator[bytes]] = {}
         self.ended_seconds = 0.0
 
+        listed = LONG_LIST_MIN if shape.topology_size else size
         self.lists = {
-            "long": [shape.node(number, f"{self.label}.test") for number in range(size)],
+            "long": [shape.node(number, f"{self.label}.test") for number in range(listed)],
             "short": [
                 dict(name=f"{name}@{address(size + index)}", attributes=dict(service=SERVICE))
                 for index, name in enumerate(FEW)
@@ -59,7 +65,7 @@ class Daemon(Subject):
             strategy = "file"
             config = {{ path = "{self.home / name}/nodes.json", interval = "1h", file_bytes_max = {64 << 20} }}
             connect = "none"
-            failure_detector = false
+            failure_detector = {json.dumps(self.shape.is_unanswered and name == "long")}
             """
             for name in self.lists
         ]
@@ -79,7 +85,30 @@ class Daemon(Subject):
             state.directory = "{self.home}/state"
             dns = {{ listen = "127.0.0.1:{self.dns_port}", domain = "consul" }}
             """
-        return "".join([head, *topologies, *hooks])
+        if self.shape.is_unanswered:
+            head += f'secret = "{os.urandom(32).hex()}"\n'
+        return "".join([head, *topologies, *self.small_topologies(), *hooks, *self.failing_hooks()])
+
+    def small_topologies(self) -> Iterator[str]:
+        if step := self.shape.topology_size:
+            for first in range(LONG_LIST_MIN, self.size, step):
+                numbers = range(first, min(first + step, self.size))
+                yield fixed_topology(f"t{first}", [f"app@{address(number)}" for number in numbers])
+
+    def failing_hooks(self) -> Iterator[str]:
+        if step := self.shape.members_per_hook:
+            for number in range(min(self.size // step, FAILING_HOOKS_MAX)):
+                yield f'[[on_event]]\nname = "h{number}"\ndebounce = "10ms"\npost = "http://127.0.0.1:9/"\n'
+
+    def refuse_config(self) -> int:
+        """Checks a file that has an address in place of a name, for each ten members."""
+        errors = max(self.size // 10, 1)
+        file = self.config.with_name("wrong.toml")
+        file.write_text(fixed_topology("wrong", [address(number) for number in range(errors)]))
+        command = [self.site.program, "check", "--config", file, "--plugins", self.site.plugins]
+        result = self.run(command)
+        assert result.returncode == 1 and b"hosts[0]" in result.stdout + result.stderr, result
+        return errors
 
     def start(self) -> None:
         """Returns once the daemon has all members, and DNS can return them."""
@@ -134,12 +163,17 @@ class Daemon(Subject):
         return records
 
     def command(self, *words: str) -> bytes:
-        """Runs the command line, whose CPU time counts too. A negative result is as good as any."""
-        self.ended_seconds -= children_cpu_seconds()
-        result = subprocess.run([self.site.program, *words, "--api", self.api], capture_output=True)
-        self.ended_seconds += children_cpu_seconds()
+        """Runs the command line. A negative result is as good as any."""
+        result = self.run([self.site.program, *words, "--api", self.api])
         assert result.returncode <= 1 and result.stdout, result
         return result.stdout
+
+    def run(self, command: Sequence[str | Path]) -> subprocess.CompletedProcess[bytes]:
+        """Runs a program, whose CPU time counts too."""
+        self.ended_seconds -= children_cpu_seconds()
+        result = subprocess.run(command, capture_output=True)
+        self.ended_seconds += children_cpu_seconds()
+        return result
 
     def flip(self, topology: str = "short", index: int = 0) -> None:
         """Takes a member down or brings it back up, and waits for the event."""
@@ -171,6 +205,10 @@ class Daemon(Subject):
         requests = self.site.hooks.received[f"/{self.label}/{name}"] = Queue()
         self.flip(index=FEW.index(name))
         return requests.get(timeout=WAIT_SECONDS_MAX)
+
+
+def fixed_topology(name: str, hosts: list[str]) -> str:
+    return f'[topologies.{name}]\nstrategy = "epmd"\nconnect = "none"\nconfig.hosts = {json.dumps(hosts)}\n'
 
 
 def children_cpu_seconds() -> float:

@@ -91,6 +91,7 @@ PARTS = {
         Operation("Start", "member", lambda daemon: daemon.restart(keeps_state=False)),
         Operation("Restart", "member", lambda daemon: daemon.restart(keeps_state=True)),
         Operation("Reload", "call", reload),
+        Operation("Refusing a config, one error per ten members", "error", Daemon.refuse_config),
     ],
     "changes": [
         Operation("Rereading a list", "member", change_long_list),

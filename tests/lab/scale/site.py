@@ -29,6 +29,17 @@ class Shape:
     # Without a size, all members are in one service.
     service_size: int | None = None
     has_host_names: bool = False
+    # Whether the failure detector watches the long list, of which no member answers.
+    is_unanswered: bool = False
+    # With a size, most members are spread over topologies of that size.
+    topology_size: int | None = None
+    # With a number, there's a debounced hook for that many members, and its receiver is down.
+    members_per_hook: int | None = None
+    # A cluster in trouble only runs the operations with these labels, at a tenth of each size.
+    trouble: tuple[str, ...] = ()
+
+    def members(self, size: int) -> int:
+        return max(size // 10, 3) if self.trouble else size
 
     def node(self, number: int, domain: str = "test") -> Node:
         """Returns an entry for the `file` strategy. Nothing is ever sent to it."""
@@ -38,7 +49,17 @@ class Shape:
         return dict(name=f"app@{host}", addresses=[f"{host}:80"], attributes=attributes)
 
 
-SHAPES = {"one": Shape(), "many": Shape(service_size=10), "names": Shape(has_host_names=True)}
+STARTS = ("Start", "Restart")
+# The page asks for `/v1/status`. The command `status` reads every topology, however little it prints.
+OVERVIEWS = ("`/v1/services`", "`/metrics`", "Refreshing the page", "DNS answer")
+SHAPES = {
+    "one": Shape(),
+    "many": Shape(service_size=10),
+    "names": Shape(has_host_names=True),
+    "unanswered": Shape(service_size=1, is_unanswered=True, trouble=(*STARTS, *OVERVIEWS, "`status`")),
+    "topologies": Shape(topology_size=50, trouble=(*STARTS, *OVERVIEWS)),
+    "hooks": Shape(members_per_hook=80, trouble=STARTS),
+}
 
 
 def address(number: int) -> str:
