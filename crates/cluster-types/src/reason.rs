@@ -203,7 +203,10 @@ impl Reason {
     pub fn from_error(error: &(dyn Error + 'static)) -> Self {
         let causes: Vec<_> = iter::successors(Some(error), |&cause| cause.source()).collect();
         let messages: Vec<String> = causes.iter().map(ToString::to_string).collect();
-        let is_denied = causes.iter().any(|cause| cause.downcast_ref().is_some_and(Self::is_denied));
+        // A credential that can't be read is as useless as a wrong one.
+        let is_denied = causes.iter().any(|cause| {
+            cause.is::<crate::SecretError>() || cause.downcast_ref().is_some_and(Self::is_denied)
+        });
         let reason = Self::new(messages.join(": ")).with_denied(is_denied);
         match causes.iter().find_map(|cause| cause.downcast_ref::<Self>()?.help()) {
             Some(help) => reason.with_help(help),
