@@ -349,7 +349,7 @@ impl CallDecoder {
             return self.write_line(record);
         }
 
-        let verdict = lock(&self.log_rate).count(record.message.len(), now());
+        let verdict = lock(&self.log_rate).count(LogRate::weight(record.message), now());
         match verdict {
             Verdict::Write { dropped } => {
                 self.count_dropped_lines(dropped);

@@ -76,6 +76,11 @@ impl CallRate {
 }
 
 impl LogRate {
+    /// Returns how many bytes a message counts as. One with line breaks counts as that many lines.
+    pub(super) fn weight(message: &str) -> usize {
+        message.lines().map(|line| line.len().max(LINE_BYTES_MIN)).sum()
+    }
+
     pub(super) fn count(&mut self, line_bytes: usize, now: Instant) -> Verdict {
         let mut dropped = 0;
         if self.window_start.is_none_or(|start| now.saturating_duration_since(start) >= LOG_WINDOW) {
