@@ -113,6 +113,11 @@ impl Url {
         self.url.scheme() == "https"
     }
 
+    /// Whether the server is on this machine's loopback interface.
+    pub(super) fn is_loopback(&self) -> bool {
+        self.url.host_str().is_some_and(|host| cluster_types::is_loopback_host(host.trim_matches(['[', ']'])))
+    }
+
     /// Returns the full URL, whose path and query may contain secrets.
     pub(super) fn as_str(&self) -> &str {
         self.url.as_str()
