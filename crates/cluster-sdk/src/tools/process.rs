@@ -108,6 +108,9 @@ pub enum CommandFailure {
     /// The system returned an error.
     #[error("cannot be observed: {0}")]
     Io(#[from] io::Error),
+    /// The program exists, but the interpreter that it names doesn't.
+    #[error("cannot be started: its interpreter does not exist")]
+    NoInterpreter,
 }
 
 impl CommandError {
@@ -119,6 +122,9 @@ impl CommandError {
                 "begin a script with a line such as `#!/bin/sh`, or use a program that was built for this machine",
             ),
             CommandFailure::Start(_) => Some("check that the program is installed, executable and in PATH"),
+            CommandFailure::NoInterpreter => {
+                Some("save a script with LF line ends, not CRLF, and install the program in its `#!` line")
+            }
             CommandFailure::TimedOut(_) => Some("increase `timeout`, or check what the command waits for"),
             CommandFailure::TooMuchOutput(_) => {
                 Some("print less, or increase `output_bytes_max` if there is this option")
@@ -223,7 +229,7 @@ impl<'a> Command<'a> {
     async fn run_to_end(&mut self, purpose: Purpose) -> Result<Vec<u8>, CommandFailure> {
         let stdin = if self.input.is_empty() { Stdio::null() } else { Stdio::piped() };
         self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = self.command.spawn().map_err(CommandFailure::Start)?;
+        let mut child = self.command.spawn().map_err(|error| self.start_failure(error))?;
         let stdin = child.stdin.take().map(OwnedFd::from);
         let stdout = child.stdout.take().map(OwnedFd::from);
         let stderr = child.stderr.take().map(OwnedFd::from);
@@ -259,6 +265,17 @@ impl<'a> Command<'a> {
             reason = self.last_lines(&output.bytes);
         }
         Err(CommandFailure::Failed { status, output: reason })
+    }
+
+    fn start_failure(&self, error: io::Error) -> CommandFailure {
+        // A bare name is one that wasn't found in `PATH`.
+        let program = self.command.get_program();
+        let exists = program.as_encoded_bytes().contains(&b'/') && Path::new(program).is_file();
+        if exists && error.kind() == io::ErrorKind::NotFound {
+            CommandFailure::NoInterpreter
+        } else {
+            CommandFailure::Start(error)
+        }
     }
 
     /// Returns the last lines of output, with the values of environment variables redacted.

@@ -176,3 +176,17 @@ fn wait_until(condition: impl Fn() -> bool) {
         thread::yield_now();
     }
 }
+
+#[test]
+fn a_script_whose_interpreter_is_missing_is_not_reported_as_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("script");
+    let start = || block_on(Command::new(&[path.display().to_string()], ENVIRONMENT).run()).unwrap_err();
+    assert!(matches!(start().cause, CommandFailure::Start(_)));
+
+    // If this process wrote the script, a child that another test is starting could still have it open.
+    for first_line in [r"#!/bin/sh\r", "#!/no/such/python"] {
+        run(&format!("printf '{first_line}\\n' > {0} && chmod +x {0}", path.display())).unwrap();
+        assert!(start().help().unwrap().contains("not CRLF, and install the program in its `#!` line"));
+    }
+}
