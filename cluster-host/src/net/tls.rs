@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc};
 
+use cluster_sdk::decode_lines;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::{
     RootCertStore, ServerConfig,
@@ -124,14 +125,14 @@ pub(super) fn roots(file: CredentialFile<'_>) -> Result<RootCertStore, Credentia
 pub(super) fn certificates(
     file: CredentialFile<'_>,
 ) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
-    let bytes = file.read_public()?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let text = decode_lines(&file.read_public()?);
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let certificates = certificates.map_err(|_quotes_the_file| file.error("is not PEM"))?;
     if certificates.is_empty() { Err(file.error("contains no certificate")) } else { Ok(certificates) }
 }
 
 /// Reads a private key from a file.
 pub(super) fn private_key(file: CredentialFile<'_>) -> Result<PrivateKeyDer<'static>, CredentialFileError> {
-    PrivateKeyDer::from_pem_slice(&file.read_private()?)
+    PrivateKeyDer::from_pem_slice(decode_lines(&file.read_private()?).as_bytes())
         .map_err(|_quotes_the_file| file.error("contains no private key without a password, in PEM format"))
 }

@@ -142,7 +142,7 @@ pub use cluster_types::{
     Address, Allow, Backoff, Changes, Completeness, ConfigError, DiagnosisContext, ExportKind, Health, Host,
     HostError, LocalIdentity, LocalNode, LocalReport, NODE_ENTRIES_MAX, NameError, NetworkError, Node,
     NodeError, NodeList, NodeName, NotTextError, Now, Operation, Reason, Report, ReportError,
-    SECRET_BYTES_MAX, Secret, SecretError, StopReason, StrategyProperties, View, decode_text,
+    SECRET_BYTES_MAX, Secret, SecretError, StopReason, StrategyProperties, View, decode_lines, decode_text,
     is_missing_value, plugin::Configured, poll_delay, split_lines,
 };
 pub use schemars;

@@ -62,7 +62,7 @@ pub use self::{
     requests::{Operation, StopReason},
     secret::{SECRET_BYTES_MAX, Secret, SecretError},
     suggestion::{nearest, suggestion},
-    text::{NotTextError, decode_text, split_lines},
+    text::{NotTextError, decode_lines, decode_text, split_lines},
     time::Now,
     view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
 };

@@ -46,6 +46,20 @@ pub fn split_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().flat_map(|line| line.split('\r')).map(move |line| line.trim_matches(is_invisible))
 }
 
+/// Decodes a format in which only ASCII matters, such as PEM, into clean lines that end in LF.
+///
+/// It accepts what [`decode_text`] and [`split_lines`] do. Invalid bytes are replaced, since they can only be in comments.
+///
+/// ```
+/// assert_eq!(cluster_sdk::decode_lines(b"\xef\xbb\xbf a\r\n\xef\xbb\xbfb"), "a\nb\n");
+/// ```
+#[must_use]
+pub fn decode_lines(bytes: &[u8]) -> String {
+    // Joining two PEM files can leave no line break between them, and parsers would skip the second.
+    let text = encoding_rs::UTF_8.decode(bytes).0.replace("----------BEGIN", "-----\n-----BEGIN");
+    split_lines(&text).flat_map(|line| [line, "\n"]).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,6 +71,14 @@ mod tests {
             [&b"\xc3\xa9\n"[..], b"\xef\xbb\xbf\xc3\xa9\n", b"\xff\xfe\xe9\0\n\0", b"\xfe\xff\0\xe9\0\n"]
         {
             assert_eq!(decode_text(bytes).unwrap(), "é\n", "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn joined_pem_files_keep_their_own_lines() {
+        for between in [&b""[..], b"\r", b"\r\n\xef\xbb\xbf", b"\n  "] {
+            let joined = [b"-----END A-----", between, b"-----BEGIN B-----"].concat();
+            assert_eq!(decode_lines(&joined), "-----END A-----\n-----BEGIN B-----\n", "{between:?}");
         }
     }
 

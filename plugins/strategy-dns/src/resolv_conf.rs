@@ -167,7 +167,7 @@ impl Environment {
 fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(cluster_sdk::decode_lines(&bytes))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Reason {

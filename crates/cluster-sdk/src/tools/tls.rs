@@ -281,7 +281,7 @@ impl PemFile {
         File::open(path)
             .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut content))
             .map_err(failed)?;
-        file.content = content;
+        file.content = crate::decode_lines(&content).into_bytes();
         Ok(file)
     }
 

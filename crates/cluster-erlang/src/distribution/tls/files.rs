@@ -7,6 +7,7 @@ use std::path::Path;
 use cluster_sdk::{
     Result,
     anyhow::{Context as _, bail, ensure},
+    decode_lines,
 };
 use rustls::{
     RootCertStore,
@@ -56,5 +57,6 @@ pub(super) fn private_key(option: &str, path: &Path) -> Result<PrivateKeyDer<'st
 }
 
 fn read(option: &str, path: &Path) -> Result<Vec<u8>> {
-    small_file::read_small_file(path).with_context(|| format!("cannot read {option}"))
+    let bytes = small_file::read_small_file(path).with_context(|| format!("cannot read {option}"))?;
+    Ok(decode_lines(&bytes).into_bytes())
 }
