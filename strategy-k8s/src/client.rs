@@ -1,6 +1,8 @@
 //! Builds the API server's client from its address, certificates, credentials and proxy.
 
 mod auth;
+mod kubeconfig;
+mod pem;
 mod pinned;
 mod token;
 
@@ -11,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_sdk::Reason;
+use cluster_sdk::{Reason, decode_lines};
 use http::Uri;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -24,7 +26,7 @@ use hyper_util::{
 use kube::{
     Client, Config,
     client::{Body, ConfigExt as _, RustlsTlsError},
-    config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
+    config::{KubeConfigOptions, KubeconfigError},
 };
 use rustls::crypto::CryptoProvider;
 use tokio::net::TcpStream;
@@ -33,11 +35,11 @@ use tower::{
     util::{BoxCloneSyncService, MapErr, option_layer},
 };
 
-use self::pinned::PinnedVerifier;
 pub(crate) use self::{
     auth::{AuthService, OutcomeSender, RequestOutcome},
     token::TokenFile,
 };
+use self::{pem::read_certificates, pinned::PinnedVerifier};
 use crate::{
     config::{KubernetesConfig, Namespaces},
     environment::PodEnvironment,
@@ -58,8 +60,10 @@ type TcpConnector = BoxCloneSyncService<Uri, TokioIo<TcpStream>, io::Error>;
 #[derive(Debug, Clone)]
 pub(crate) struct ClientConfig {
     config: Config,
-    /// Token file of the service account. `None` with a kubeconfig, which contains its own credentials.
+    /// Token file of the service account, or the kubeconfig's `tokenFile`.
     token: Option<PathBuf>,
+    /// File of `ca_file`, or the service account's `ca.crt`.
+    ca: Option<PathBuf>,
     /// File of `kubernetes_trusted_peer_cert_file`.
     pinned: Option<PathBuf>,
     /// Namespace of the service account, or of the kubeconfig's context.
@@ -78,8 +82,7 @@ impl ClientConfig {
         };
 
         if let Some(ca) = &config.ca_file {
-            resolved.config.root_cert = Some(Vec::new());
-            resolved.config.root_cert_file = Some(readable(ca)?);
+            resolved.ca = Some(readable(ca)?);
         }
         if let Some(url) = &config.proxy_url {
             resolved.config.proxy_url = Some(url::proxy_url(url)?);
@@ -104,44 +107,45 @@ impl ClientConfig {
 
         let mut kube = Config::new(url);
         let pinned = config.kubernetes_trusted_peer_cert_file.clone();
+        let mut ca = None;
         if pinned.is_some() {
             // Our own verifier replaces `kube`'s. Without a list of roots, `kube` would still try to load the system's.
             kube.root_cert = Some(Vec::new());
         } else if config.ca_file.is_none() && !config.insecure_skip_tls_verify {
-            // `kube` verifies against this file, and rereads it so that the CA can rotate. The list of roots is unused.
-            kube.root_cert = Some(Vec::new());
-            kube.root_cert_file = Some(readable(&config.service_account("ca.crt"))?);
+            ca = Some(readable(&config.service_account("ca.crt"))?);
         }
 
-        let namespace = std::fs::read_to_string(config.service_account("namespace")).ok();
-        let namespace = namespace.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
+        let namespace = std::fs::read(config.service_account("namespace")).ok();
+        let namespace =
+            namespace.map(|name| decode_lines(&name).trim().to_owned()).filter(|name| !name.is_empty());
         let token = config.service_account("token");
         if let Err(err) = std::fs::metadata(&token) {
             let message = format!("cannot read `token` in kubernetes_service_account_path: {err}");
             let help = "in a pod, remove automountServiceAccountToken = false; elsewhere, set kubeconfig";
             return Err(Reason::new(message).with_help(help));
         }
-        Ok(Self { config: kube, token: Some(token), pinned, namespace })
+        Ok(Self { config: kube, token: Some(token), ca, pinned, namespace })
     }
 
     async fn of_kubeconfig(path: &Path, context: Option<&str>) -> Result<Self, Reason> {
         let invalid = |err| Reason::new(format!("kubeconfig: {}", kubeconfig_error(&err)));
-        let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
-        let options =
-            KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
+        let kubeconfig = kubeconfig::read(path, context).map_err(|err| format!("kubeconfig: {err}"))?;
 
         // Look up the proxy ourselves, because kube would fall back to one from the environment.
-        let named = |name: &str| kubeconfig.contexts.iter().find(|entry| entry.name == name)?.context.clone();
-        let cluster =
-            context.or(kubeconfig.current_context.as_deref()).and_then(named).map(|context| context.cluster);
-        let entry = kubeconfig.clusters.iter().find(|entry| Some(&entry.name) == cluster.as_ref());
-        let proxy_url = entry.and_then(|entry| entry.cluster.as_ref()?.proxy_url.clone());
+        let proxy_url =
+            kubeconfig.clusters.first().and_then(|entry| entry.cluster.as_ref()?.proxy_url.clone());
 
+        let options = KubeConfigOptions::default();
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(invalid)?;
         config.proxy_url =
             proxy_url.filter(|url| !url.is_empty()).map(|url| url::proxy_url(&url)).transpose()?;
         let namespace = Some(config.default_namespace.clone());
-        Ok(Self { config, token: None, pinned: None, namespace })
+
+        // A token file that is the only credential is read like the service account's.
+        let user = &mut config.auth_info;
+        let has_other = user.token.is_some() || user.exec.is_some() || user.username.is_some();
+        let token = user.token_file.take_if(|_| !has_other).map(PathBuf::from);
+        Ok(Self { config, token, ca: None, pinned: None, namespace })
     }
 
     /// Returns the namespaces to follow. `None` stands for all namespaces.
@@ -164,8 +168,7 @@ impl ClientConfig {
         format!("{}://{}{port}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())
     }
 
-    /// Wraps a connector in TLS. A service account's CA certificates can be rotated while pods run, so we
-    /// reread them for each connection, whereas kube would only do so once a minute.
+    /// Wraps a connector in TLS. CA certificates can be rotated while pods run, so we reread them for each connection.
     fn with_tls(
         &self,
         connector: TcpConnector,
@@ -173,8 +176,7 @@ impl ClientConfig {
         let config = self.clone();
         // Building one now reports bad certificates at the start rather than on the first request.
         let first = config.https_connector(connector.clone())?;
-        let is_replaced =
-            self.token.is_some() && (self.config.root_cert_file.is_some() || self.pinned.is_some());
+        let is_replaced = self.ca.is_some() || self.pinned.is_some();
         Ok(service_fn(move |uri: Uri| {
             let https = match is_replaced {
                 true => config.https_connector(connector.clone()),
@@ -191,8 +193,12 @@ impl ClientConfig {
             return Err(Reason::new("no rustls provider is installed").with_help(help));
         }
 
-        let kube = &self.config;
-        let failed = |err| match (&kube.root_cert_file, err) {
+        let mut kube = self.config.clone();
+        if let Some(path) = &self.ca {
+            let certificates = read_certificates(path).map_err(|err| ca_error(&err))?;
+            kube.root_cert = Some(certificates.iter().map(|it| it.to_vec()).collect());
+        }
+        let failed = |err| match (&self.ca, err) {
             // The cause quotes a malformed line, which may be the whole key.
             (_, kube::Error::RustlsTls(RustlsTlsError::InvalidIdentityPem(_))) => {
                 Reason::new("kubeconfig: the client's certificate or key is not valid PEM")
@@ -242,18 +248,10 @@ impl ClientConfig {
     }
 }
 
-/// Describes an error of a kubeconfig. For invalid YAML it returns only the line and column: the text may be
-/// a token, a key or a password.
+/// Describes an error of a kubeconfig, without quoting a key.
 fn kubeconfig_error(err: &KubeconfigError) -> String {
     match err {
-        KubeconfigError::ReadConfig(err, _) => err.to_string(),
         KubeconfigError::LoadClientKey(_) => "cannot load client-key or client-key-data".to_owned(),
-        KubeconfigError::Parse(err) => {
-            let place = err.location().map_or_else(String::new, |place| {
-                format!(" at line {} column {}", place.line(), place.column())
-            });
-            format!("not a valid kubeconfig{place}")
-        }
         err => err.to_string(),
     }
 }

@@ -7,8 +7,10 @@ use cluster_sdk::tls::LenientVerifier;
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as _},
+    pki_types::{CertificateDer, ServerName, UnixTime},
 };
+
+use super::pem::read_certificates;
 
 /// A verifier that accepts only the certificates in a file, as long as they're current and name the server.
 #[derive(Debug)]
@@ -20,12 +22,7 @@ pub(super) struct PinnedVerifier {
 
 impl PinnedVerifier {
     pub(super) fn read(path: &Path) -> io::Result<Self> {
-        let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-        let certificates: Vec<_> = certificates.map_err(io::Error::other)?;
-        if certificates.is_empty() {
-            return Err(io::Error::other("it contains no PEM certificate"));
-        }
-
+        let certificates = read_certificates(path)?;
         Ok(Self { inner: LenientVerifier::new(certificates.clone()), certificates })
     }
 }

@@ -122,7 +122,7 @@ fn waits_for_a_valid_kubeconfig() {
     site.publish([A, B]);
     let good = Kubeconfig::of(&site);
     let option = good.option();
-    std::fs::write(good.path(), "clusters: 5\n").unwrap();
+    std::fs::write(good.path(), "clusters: ]\n").unwrap();
     let host = site.start_with_access("", &option);
     wait_health(&host, "degraded", &["kubeconfig", "at line 1 column 11"]);
     std::fs::remove_file(good.path()).unwrap();

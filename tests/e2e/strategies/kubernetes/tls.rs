@@ -29,7 +29,7 @@ fn waits_for_a_valid_ca_file() {
     wait_health(&host, "degraded", &["ca.crt", "ca_file"]);
     assert_eq!(site.api.requests().len(), 0);
     site.account.write_ca("no certificate\n");
-    wait_health(&host, "degraded", &["ca.crt", "no root trust anchors"]);
+    wait_health(&host, "degraded", &["ca.crt", "no PEM certificate"]);
     site.account.write_ca(&site.served.ca_pem());
     host.wait_up(&[A, B]);
     wait_health(&host, "running", &[]);
