@@ -10,6 +10,7 @@ mod ecs;
 mod endpoint;
 mod lookup;
 mod pace;
+mod profile_files;
 mod session;
 
 pub use ec2::{Ec2, Ec2Config};

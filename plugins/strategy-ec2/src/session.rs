@@ -7,9 +7,14 @@ use std::{
 
 use aws_config::Region;
 use aws_credential_types::{Credentials, provider::ProvideCredentials as _};
-use cluster_sdk::{Result, anyhow::Context as _, tokio::time::timeout, tracing::debug};
+use cluster_sdk::{
+    Result,
+    anyhow::Context as _,
+    tokio::time::timeout,
+    tracing::{debug, instrument::WithSubscriber as _, subscriber::NoSubscriber},
+};
 
-use crate::{credentials_client, endpoint::Endpoints};
+use crate::{credentials_client, endpoint::Endpoints, profile_files};
 
 const NO_REGION: &str = "no region: set `regions`, or AWS_REGION, or `region` in the profile";
 const NO_CREDENTIALS: &str = "no AWS credentials: tried AWS_ACCESS_KEY_ID, the profile in ~/.aws, \
@@ -74,7 +79,9 @@ impl Session {
     }
 
     async fn load(regions: &[String]) -> Result<Self> {
-        let loaded = timeout(LOAD_TIMEOUT, Self::load_from_sdk(regions)).await;
+        // The SDK's log lines can quote the credentials file.
+        let unlogged = Self::load_from_sdk(regions).with_subscriber(NoSubscriber::new());
+        let loaded = timeout(LOAD_TIMEOUT, unlogged).await;
         loaded.with_context(|| {
             format!("no AWS credentials: their source didn't answer within {LOAD_TIMEOUT:?}")
         })?
@@ -82,7 +89,9 @@ impl Session {
 
     /// Starts with a new loader each time, because a loader reads the files in `~/.aws` only once.
     async fn load_from_sdk(regions: &[String]) -> Result<Self> {
-        let mut loader = aws_config::from_env().http_client(credentials_client::new());
+        let mut loader = aws_config::from_env()
+            .http_client(credentials_client::new())
+            .profile_files(profile_files::read()?);
         if let Some(region) = regions.first() {
             // Without a region, the loader waits for the metadata service, which exists only on EC2.
             loader = loader.region(Region::new(region.clone()));

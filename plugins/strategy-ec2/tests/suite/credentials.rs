@@ -401,3 +401,22 @@ fn the_policy_of_the_guide_is_sufficient() {
     let reason = ecs(&guest).wait_for_health("denied");
     assert!(reason.contains("ecs:ListTasks"), "{reason}");
 }
+
+/// Windows PowerShell's `>` saves UTF-16.
+#[test]
+fn reads_profiles_in_utf16() {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join(".aws")).unwrap();
+    for (name, text) in [
+        ("config", "\u{feff}[default]\r\nregion = eu-west-3\r\n"),
+        ("credentials", "\u{feff}[default]\r\naws_access_key_id = AKIAWIDE\r\naws_secret_access_key = s\r\n"),
+    ] {
+        let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        fs::write(home.path().join(".aws").join(name), bytes).unwrap();
+    }
+    let ec2 = start_empty_ec2();
+
+    let strategy = StrategyProcess::with_home(home, &config(&ec2.url()), &[]);
+
+    assert_eq!(wait_for_signature(&strategy, &ec2), ("AKIAWIDE".to_owned(), "eu-west-3".to_owned(), None));
+}
