@@ -14,6 +14,7 @@ mod filter;
 mod forget;
 mod help;
 mod hooks;
+mod inheritance;
 mod keygen;
 pub(crate) mod logging;
 mod machine;
@@ -236,6 +237,9 @@ pub fn config_schema() -> serde_json::Value {
 /// ```
 #[must_use]
 pub fn main() -> ExitCode {
+    // Most commands start no program, and one that does will report what it runs into.
+    let _best_effort = inheritance::reset_signals();
+
     match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
         Err(error) => {

@@ -9,6 +9,7 @@ use std::{
     process::Command,
 };
 
+use nix::sys::signal::Signal;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
@@ -38,6 +39,14 @@ pub(crate) fn supplementary_groups(pid: i32) -> Option<Vec<u32>> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let groups = status.lines().find_map(|line| line.strip_prefix("Groups:"))?;
     groups.split_whitespace().map(|group| group.parse().ok()).collect()
+}
+
+/// Whether this process may be ignoring a signal. That's unknown on macOS.
+pub(crate) fn may_ignore(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored =
+        status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_none_or(|bits| bits & (1 << (signal as i32 - 1)) != 0)
 }
 
 /// Hides this process's memory from the same user's other processes. macOS does that by default.

@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     path::{Path, PathBuf},
     pin::pin,
-    process::ExitCode,
+    process::{self, ExitCode},
     sync::Arc,
     time::Duration,
 };
@@ -22,11 +22,11 @@ use tokio::{
 };
 use tracing::{Level, info, warn};
 
+use self::failure::Failure;
 use super::{
-    Exit, RunArgs,
+    Exit, RunArgs, inheritance,
     logging::{self, LogFormat},
     machine::{check_local_file, file_to_run, unnamed_file_error},
-    output::config_error,
     print_error,
     stdio::{self, ParentExit, StartMessage, command::Setup},
 };
@@ -58,6 +58,13 @@ const INSTANCE_HELP: &str = "start each further daemon of a machine with --insta
 
 /// Runs the daemon until a signal stops it.
 pub(super) fn run(mut args: RunArgs) -> ExitCode {
+    if process::id() == 1 {
+        return inheritance::run_as_init().unwrap_or_else(|error| {
+            print_error(&anyhow::anyhow!("cannot start the daemon from process 1: {error}"));
+            Exit::Negative.into()
+        });
+    }
+
     let service = select_config(&mut args);
     let args = &args;
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
