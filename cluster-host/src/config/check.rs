@@ -121,7 +121,9 @@ impl CheckConfig {
                     errors.add(path, "is set by the check; remove it");
                 }
                 Ok(_) => {}
-                Err(_) => errors.add(path, "is not a valid header name"),
+                Err(_) => {
+                    errors.add(path, "has a name that is not valid; write each header as NAME = \"VALUE\"")
+                }
             }
         }
 

@@ -4,7 +4,14 @@ use cluster_sdk::config::key_path;
 use serde_json::{Map, Number, Value};
 use toml::de::{DeTable, DeValue};
 
-use super::{diagnostic::SpanMap, expand::Expander, problems::Problems};
+use super::{
+    diagnostic::SpanMap,
+    expand::{Expander, Place},
+    problems::Problems,
+};
+
+/// How the names of options end that hold secrets.
+const SECRET_ENDINGS: [&str; 7] = ["secret", "password", "bearer", "token", "_key", "headers", "form"];
 
 /// A parsed file, along with the errors in individual values.
 #[derive(Debug, Default)]
@@ -22,6 +29,8 @@ struct DocumentReader<'a> {
     expander: Expander<'a>,
     /// The byte offset at which each line starts.
     starts: Vec<usize>,
+    /// The names in `env` of the hook that is being read.
+    hook_variables: Vec<String>,
     document: Document,
 }
 
@@ -29,7 +38,12 @@ impl Document {
     /// Parses a file. On a syntax error, returns its line number and message.
     pub(super) fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, (usize, String)> {
         let starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
-        let mut reader = DocumentReader { expander: Expander::new(env), starts, document: Self::default() };
+        let mut reader = DocumentReader {
+            expander: Expander::new(env),
+            starts,
+            hook_variables: Vec::new(),
+            document: Self::default(),
+        };
         let table = DeTable::parse(text).map_err(|err| {
             let line = err.span().map_or(1, |span| reader.line(span.start));
             (line, format!("invalid TOML: {}", err.message()))
@@ -51,7 +65,7 @@ impl DocumentReader<'_> {
         self.document.spans.insert(path.to_owned(), (line, offset));
 
         match value {
-            DeValue::String(text) => match self.expander.expand(text) {
+            DeValue::String(text) => match self.expander.expand(text, place(path, &self.hook_variables)) {
                 // TOML can't express an unquoted variable, so convert the port to a number here.
                 Ok(expanded) if text.starts_with("${") && is_port(path) => {
                     expanded.parse::<u64>().map_or(Value::String(expanded), Value::from)
@@ -80,6 +94,11 @@ impl DocumentReader<'_> {
                 Value::Array(list)
             }
             DeValue::Table(table) => {
+                if hook_key(path) == Some("") {
+                    let env = table.get("env").and_then(|env| env.get_ref().as_table()).into_iter().flatten();
+                    self.hook_variables = env.map(|(name, _)| name.get_ref().to_string()).collect();
+                }
+
                 let mut map = Map::new();
                 for (key, item) in table {
                     let item = self.value(item.get_ref(), &key_path(path, key.get_ref()), key.span().start);
@@ -96,6 +115,24 @@ impl DocumentReader<'_> {
             self.document.errors.add(path, error);
         }
         number.map_or(Value::Null, Value::Number)
+    }
+}
+
+/// Returns the rest of a path that is within a hook, such as `.command[0]`.
+fn hook_key(path: &str) -> Option<&str> {
+    Some(path.strip_prefix("on_event[")?.split_once(']')?.1)
+}
+
+/// Returns what kind of option a key is. A plugin's schema isn't known yet, so this goes by its name.
+fn place<'a>(path: &str, hook_variables: &'a [String]) -> Place<'a> {
+    if hook_key(path).is_some_and(|key| key.starts_with(".command[")) {
+        Place::HookCommand(hook_variables)
+    } else if path.split(['.', '[']).any(|key| SECRET_ENDINGS.iter().any(|it| key.ends_with(it)))
+        && !path.ends_with(".file")
+    {
+        Place::Secret
+    } else {
+        Place::Plain
     }
 }
 

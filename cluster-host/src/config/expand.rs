@@ -1,8 +1,43 @@
 //! Expands `${VAR}` and `${VAR:-default}` in a configuration's strings.
 
+/// The variables that a hook's command may be given.
+const COMMAND_VARIABLES: [&str; 12] = [
+    "CLUSTER_EVENT",
+    "CLUSTER_HOOK",
+    "CLUSTER_HOST_API",
+    "CLUSTER_ID",
+    "CLUSTER_NAME",
+    "CLUSTER_NODE",
+    "CLUSTER_REASON",
+    "CLUSTER_REASON_CODE",
+    "CLUSTER_SELF",
+    "CLUSTER_STATE",
+    "CLUSTER_TIME",
+    "CLUSTER_TOPOLOGY",
+];
 /// The maximum number of bytes that variables may add to a configuration.
 const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
 const MALFORMED: &str = "invalid variable name in `${…}`; write `${NAME}` or `${NAME:-default}`";
+const UNSET_IN_SECRET: &str =
+    "a `${…}` in it names an environment variable that is not set; set it, or write `$$` for a plain `$`";
+
+/// The kind of option that a string is in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place<'a> {
+    Plain,
+    /// It may be a secret, so errors don't quote any of it.
+    Secret,
+    /// A hook's `command`, with the names in the hook's `env`.
+    HookCommand(&'a [String]),
+}
+
+impl Place<'_> {
+    /// Whether a variable is set for each run of the command.
+    fn is_set_later(self, name: &str) -> bool {
+        let Self::HookCommand(own) = self else { return false };
+        COMMAND_VARIABLES.contains(&name) || own.iter().any(|it| it == name)
+    }
+}
 
 /// Expands the variables in all of a configuration's strings.
 pub(super) struct Expander<'a> {
@@ -16,7 +51,7 @@ impl<'a> Expander<'a> {
     }
 
     /// Expands the variables in `text`. Expansion isn't recursive: a variable's value is used as is.
-    pub(super) fn expand(&mut self, text: &str) -> Result<String, String> {
+    pub(super) fn expand(&mut self, text: &str, place: Place<'_>) -> Result<String, String> {
         let mut expanded = String::with_capacity(text.len());
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -30,7 +65,10 @@ impl<'a> Expander<'a> {
 
             let (reference, after) =
                 inner.split_once('}').ok_or("`${` without `}`; write `$$` for a plain `$`")?;
-            let value = self.value(reference)?;
+            // If the variable is the whole string, its name can't be part of a secret.
+            let is_whole = text.len() == reference.len() + "${}".len();
+            let value =
+                self.value(reference, if is_whole && place == Place::Secret { Place::Plain } else { place })?;
             self.bytes_left = self
                 .bytes_left
                 .checked_sub(value.len())
@@ -42,7 +80,7 @@ impl<'a> Expander<'a> {
         Ok(expanded)
     }
 
-    fn value(&self, reference: &str) -> Result<String, String> {
+    fn value(&self, reference: &str, place: Place<'_>) -> Result<String, String> {
         let (name, default) = match reference.split_once(":-") {
             Some((name, default)) => (name, Some(default)),
             None => (reference, None),
@@ -56,7 +94,12 @@ impl<'a> Expander<'a> {
             // As in a shell, the default also applies if the variable is empty.
             (Some(value), None) => Ok(value),
             (Some(value), Some(_)) if !value.is_empty() => Ok(value),
+            (None, _) if place.is_set_later(name) => Err(format!(
+                "`${{{name}}}` is expanded when the file is read, but {name} is only set when the hook runs; write \
+                 `${name}` inside [\"sh\", \"-c\", \"…\"]"
+            )),
             (_, Some(default)) => Ok(default.to_owned()),
+            (None, None) if place == Place::Secret => Err(UNSET_IN_SECRET.to_owned()),
             (None, None) => Err(format!(
                 "environment variable {name} is not set; set it, or write `${{{name}:-default}}`"
             )),
@@ -98,7 +141,7 @@ mod tests {
             ("${1A}", Err(MALFORMED)),
             ("${A-b}", Err(MALFORMED)),
         ] {
-            let expanded = Expander::new(&env).expand(text);
+            let expanded = Expander::new(&env).expand(text, Place::Plain);
             assert_eq!(expanded.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }
@@ -106,7 +149,7 @@ mod tests {
     #[test]
     fn limits_the_size_of_the_result() {
         let env = |_: &str| Some("x".repeat(1024 * 1024));
-        let err = Expander::new(&env).expand(&"${X}".repeat(100_000)).unwrap_err();
+        let err = Expander::new(&env).expand(&"${X}".repeat(100_000), Place::Plain).unwrap_err();
         assert_eq!(err, "variables add more than 4194304 bytes");
     }
 }

@@ -11,6 +11,8 @@ pub(super) enum Step {
 
 /// Returns the path of a key in the table at `parent`. Keys are quoted as in TOML.
 ///
+/// In a table named `headers`, a key that is no header's name is left out. It's often a whole line, with a token.
+///
 /// # Examples
 ///
 /// ```
@@ -19,9 +21,15 @@ pub(super) enum Step {
 /// assert_eq!(key_path("topologies", "office"), "topologies.office");
 /// assert_eq!(key_path("", "hosts"), "hosts");
 /// assert_eq!(key_path("headers", "x.y"), r#"headers."x.y""#);
+/// assert_eq!(key_path("headers", "Authorization: Bearer hunter2"), "headers");
 /// ```
 #[must_use]
 pub fn key_path(parent: &str, key: &str) -> String {
+    let is_in_name = |b: u8| b.is_ascii_graphic() && !br#""(),/:;<=>?@[\]{}"#.contains(&b);
+    if parent.rsplit('.').next() == Some("headers") && !key.bytes().all(is_in_name) {
+        return parent.to_owned();
+    }
+
     let bare = !key.is_empty() && key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
     let dot = if parent.is_empty() { "" } else { "." };
     if bare { format!("{parent}{dot}{key}") } else { format!("{parent}{dot}{key:?}") }

@@ -112,7 +112,7 @@ impl HttpOptions {
         for name in self.headers.keys() {
             let path = crate::options::config::key_path("headers", name);
             match HeaderName::from_bytes(name.as_bytes()) {
-                Err(_) => error(&path, "is not a valid header name"),
+                Err(_) => error(&path, "has a name that is not valid; write each header as NAME = \"VALUE\""),
                 Ok(name) if HEADERS_RESERVED.contains(&name.as_str()) => {
                     error(&path, "is set by the client");
                 }
@@ -167,7 +167,7 @@ mod tests {
             &[
                 "headers.Authorization: is set by bearer",
                 "headers.Host: is set by the client",
-                r#"headers."a b": is not a valid header name"#,
+                r#"headers: has a name that is not valid; write each header as NAME = "VALUE""#,
             ],
         );
         check(json!({ "client_cert": "/c" }), &["client_key: is required"]);
