@@ -9,7 +9,7 @@ use std::{
 use cluster_core::Reason;
 use cluster_detector::PORTS;
 use cluster_sdk::{
-    ConfigDuration, Secret,
+    ConfigDuration, Secret, SecretError,
     config::{OneOrMany, one_or_many},
 };
 use libcluster_engine::{
@@ -80,8 +80,10 @@ impl FailureDetectorConfig {
         let secrets = self.options().secrets;
         let mut values = Vec::new();
         for (number, secret) in (1..).zip(&secrets) {
-            let value = secret.reveal().map_err(|error| {
-                let reason = Reason::from_error(&error).with_help(help);
+            let value = secret.reveal_shared().map_err(|error| {
+                let has_advice = matches!(error, SecretError::CarriageReturn(_));
+                let reason = Reason::from_error(&error);
+                let reason = if has_advice { reason } else { reason.with_help(help) };
                 if secrets.len() > 1 { reason.context(format_args!("entry {number}")) } else { reason }
             });
             values.push(value?);

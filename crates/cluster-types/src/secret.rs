@@ -92,6 +92,12 @@ pub enum SecretError {
     /// A file or an environment variable holds `${NAME}`, as it does if a template was never rendered.
     #[error("the secret in {0} is an unexpanded variable such as ${{NAME}}; put the value itself there")]
     UnexpandedIn(String),
+    /// A secret that machines share has a carriage return inside: see [`Secret::reveal_shared`].
+    #[error(
+        "the secret in {0} has CRLF line ends inside, so it differs from a copy with LF; save it with LF on every \
+         machine, or keep its value by writing {{ exact = {{ file = \"PATH\" }} }}"
+    )]
+    CarriageReturn(String),
 }
 
 impl Secret {
@@ -155,6 +161,19 @@ impl Secret {
         }
         if value.len() as u64 > SECRET_BYTES_MAX {
             return Err(SecretError::TooLarge(self.source()));
+        }
+        Ok(value)
+    }
+
+    /// Reads a secret that has to be the same on every machine of a cluster.
+    ///
+    /// # Errors
+    /// Fails as [`Secret::reveal`] does. Unless the secret is [exact](Secret::exact), it also fails for a carriage return
+    /// inside, which an editor or Git may have added on just one machine.
+    pub fn reveal_shared(&self) -> Result<String, SecretError> {
+        let value = self.reveal()?;
+        if self.reading == Reading::Trimmed && value.contains('\r') {
+            return Err(SecretError::CarriageReturn(self.source()));
         }
         Ok(value)
     }

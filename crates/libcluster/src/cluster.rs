@@ -165,7 +165,7 @@ impl Cluster {
 /// Checks that the secrets can be read, and warns about short ones.
 pub(crate) fn check_secrets(secrets: &[Secret]) -> Result<(), StartError> {
     for secret in secrets {
-        if secret.reveal()?.len() < SECRET_BYTES_MIN {
+        if secret.reveal_shared()?.len() < SECRET_BYTES_MIN {
             warn!(
                 bytes_min = SECRET_BYTES_MIN,
                 help = "create one with `openssl rand -hex 32`",

@@ -37,7 +37,7 @@ impl Secrets {
     /// # Errors
     /// Returns the reason if a secret cannot be read.
     pub(super) fn read(&mut self) -> Result<Option<Protection>, Reason> {
-        let secrets: Result<Vec<_>, _> = self.sources.iter().map(Secret::reveal).collect();
+        let secrets: Result<Vec<_>, _> = self.sources.iter().map(Secret::reveal_shared).collect();
         let secrets = secrets.map_err(|err| {
             let help = match self.kind {
                 StrategyKind::Authenticated => {

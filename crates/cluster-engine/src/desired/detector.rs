@@ -59,7 +59,7 @@ impl DetectorOptions {
     /// # Errors
     /// Returns the error of the first one that can't be read.
     pub fn read_secrets(&self) -> Result<Vec<String>, SecretError> {
-        self.secrets.iter().map(Secret::reveal).collect()
+        self.secrets.iter().map(Secret::reveal_shared).collect()
     }
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
