@@ -1,5 +1,7 @@
 //! Warnings about settings that are allowed, but probably not intended.
 
+use std::os::unix::fs::MetadataExt as _;
+
 use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName};
 use cluster_loader::CONNECTOR_DEFAULT;
 use cluster_sdk::ConfigError;
@@ -17,6 +19,10 @@ pub(crate) fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     let mut warnings = Problems::default();
     if loaded.config.topologies.is_empty() {
         warnings.add("topologies", "without a topology, no node is discovered");
+    }
+    if loaded.file().symlink_metadata().is_ok_and(|file| file.nlink() == 0) {
+        let message = "this file is mounted by itself, and was replaced on the host, so it's out of date";
+        warnings.add_with_help("", message, "restart the container, and mount the file's directory instead");
     }
     warn_about_service(loaded, &mut warnings);
     warn_about_installation(loaded, &mut warnings);

@@ -103,6 +103,7 @@ async fn read(config: &FileConfig, ctx: &Context) -> Result<Option<FileVersion>>
     let read = spawn_blocking(move || FileSnapshot::read(&path, bytes_max)).await?;
     ctx.count("reads", 1);
     let version = read.as_ref().ok().map(|snapshot| snapshot.version);
+    let staleness = read.as_ref().ok().and_then(FileSnapshot::staleness);
     let mapping = Mapping { limit: ctx.list_limit(), ..config.mapping() };
     let nodes = read.and_then(|snapshot| {
         let nodes = parser::parse(&snapshot.bytes, &mapping).map_err(|error| error.reason())?;
@@ -111,7 +112,7 @@ async fn read(config: &FileConfig, ctx: &Context) -> Result<Option<FileVersion>>
         nodes.item_errors().map_or(Ok(nodes), Err)
     });
     match nodes {
-        Ok(nodes) => report(ctx, Some(nodes), None),
+        Ok(nodes) => report(ctx, Some(nodes), staleness.map(|it| it.context(config.path.display()).into())),
         Err(reason) => {
             ctx.count("failed_reads", 1);
             report(ctx, None, Some(reason.context(config.path.display()).into()));

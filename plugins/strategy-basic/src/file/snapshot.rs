@@ -14,6 +14,8 @@ use cluster_sdk::Reason;
 pub(super) struct FileSnapshot {
     pub(super) bytes: Vec<u8>,
     pub(super) version: FileVersion,
+    /// Whether the file has lost its name, and only a mount still leads to it.
+    is_unlinked: bool,
 }
 
 /// A file's identity, size and timestamps. Any change to the file changes these, so we can detect it without reading
@@ -34,7 +36,8 @@ impl FileSnapshot {
             _ => Reason::new(format!("cannot read the file: {err}")),
         };
         // Check this before opening the file, because opening a pipe would block until it has a writer.
-        if !std::fs::metadata(path).map_err(failed)?.is_file() {
+        let metadata = std::fs::metadata(path).map_err(failed)?;
+        if !metadata.is_file() {
             return Err("not a regular file".into());
         }
         let file = File::open(path).map_err(failed)?;
@@ -45,7 +48,15 @@ impl FileSnapshot {
             let reason = Reason::new(format!("the file has more than {bytes_max} bytes"));
             return Err(reason.with_help("raise file_bytes_max, or correct path"));
         }
-        Ok(Self { bytes, version })
+        Ok(Self { bytes, version, is_unlinked: metadata.nlink() == 0 })
+    }
+
+    /// Returns why the contents are out of date, if that is known.
+    pub(super) fn staleness(&self) -> Option<Reason> {
+        self.is_unlinked.then(|| {
+            Reason::new("the file is mounted by itself, and was replaced on the host, so it's out of date")
+                .with_help("restart the container, and mount the file's directory instead")
+        })
     }
 }
 
