@@ -24,7 +24,7 @@
 //! ```
 //!
 //! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `services`
-//! picks this daemon's part of it, `short_form` derives the node's keys,
+//! picks this daemon's part of it, `file_rules` resolves its paths, `short_form` derives the node's keys,
 //! and `load` builds the typed [`Config`]. Finally, [`validate`] checks the plugins' options,
 //! and [`warnings`] finds settings that are allowed but probably not intended.
 
@@ -36,6 +36,7 @@ mod dns;
 mod document;
 mod expand;
 mod failure_detector;
+mod file_rules;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod hooks;
@@ -69,6 +70,7 @@ pub(crate) use self::{
     diagnostic::{ConfigErrors, Diagnostic, LoadedConfig},
     dns::DnsConfig,
     failure_detector::FailureDetectorConfig,
+    file_rules::NamedFile,
     hooks::HookConfig,
     lints::warnings,
     node::NodeConfig,

@@ -292,7 +292,13 @@ fn desired_connector(
 
 /// Returns a fingerprint of a topology's source. Hashing keeps any secrets in its config out of the state directory.
 fn fingerprint(topology: &TopologyConfig, strategy: Option<&ResolvedPlugin>) -> String {
-    let config = strategy.map_or_else(|| topology.config.to_value(), |it| it.config.clone());
+    // Paths count as they were written, but the cluster's secret is added if the strategy takes it.
+    let mut config = topology.config.to_value();
+    if let (Some(options), Some(secret)) =
+        (config.as_object_mut(), strategy.and_then(|it| it.config.get("secret")))
+    {
+        options.entry("secret").or_insert_with(|| secret.clone());
+    }
     let source = json!([topology.strategy, config, topology.seeds.are_reported(), topology.allow]);
     let digest = Sha256::new().chain_update(source.to_string());
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()

@@ -50,6 +50,7 @@ pub struct Config {
     /// `secret` is hex, starting with `0x`, to match a binary libcluster secret.
     pub secret_is_hex: bool,
     /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Default: `$HOME/.erlang.cookie`.
+    #[schemars(extend("format" = "path"))]
     pub cookie_file: Option<PathBuf>,
     /// Variable with the Erlang cookie. Replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,

@@ -32,6 +32,7 @@ pub struct KubernetesConfig {
     pub kubernetes_service_name: Option<String>,
     /// Directory with `token`, `ca.crt` and `namespace`.
     #[serde(default = "service_account")]
+    #[schemars(extend("format" = "path"))]
     pub kubernetes_service_account_path: PathBuf,
     /// The API server's address or URL. A name without a port or final dot gets the cluster domain if it lacks it.
     /// Default: `$KUBERNETES_SERVICE_HOST` and `$KUBERNETES_SERVICE_PORT`, or "kubernetes.default.svc".
@@ -67,12 +68,15 @@ pub struct KubernetesConfig {
     /// Cluster domain, which overrides `$CLUSTER_DOMAIN` and `kubernetes_cluster_name`.
     pub cluster_domain: Option<String>,
     /// A kubeconfig file, instead of the service account.
+    #[schemars(extend("format" = "path"))]
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context. Default: the current one.
     pub context: Option<String>,
     /// PEM file of the API server's CAs. Default: the service account's or kubeconfig's.
+    #[schemars(extend("format" = "path"))]
     pub ca_file: Option<PathBuf>,
     /// PEM file of the API server's self-signed certificates. No others are accepted.
+    #[schemars(extend("format" = "path"))]
     pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
     /// HTTP proxy. Default: the kubeconfig's. `$HTTPS_PROXY` is ignored.
     pub proxy_url: Option<String>,

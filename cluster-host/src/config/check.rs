@@ -33,12 +33,14 @@ pub(crate) struct CheckConfig {
     /// header.
     pub(crate) headers: BTreeMap<String, Secret>,
     /// PEM file of CA certificates for `https`. Default: the system's.
+    #[schemars(extend("format" = "path"))]
     pub(crate) ca_file: Option<PathBuf>,
     /// Accept any certificate.
     pub(crate) tls_skip_verify: bool,
     /// Address that must accept a connection.
     pub(crate) tcp: Option<String>,
     /// Program and arguments, run without a shell. Exit code 0 passes.
+    #[schemars(extend("format" = "command"))]
     pub(crate) exec: Option<Vec<String>>,
     /// Variables for `exec` to inherit, besides a hook's usual ones.
     pub(crate) pass_env: Vec<String>,

@@ -1,6 +1,10 @@
 //! `connect`: a topology's connector.
 
-use std::{borrow::Cow, fmt};
+use std::{
+    borrow::Cow,
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use cluster_loader::{CONNECTOR_DEFAULT, IsolationConfig};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -31,9 +35,15 @@ pub(crate) struct ConnectorConfig {
 }
 
 /// A strategy's or connector's options. `Debug` hides the values, because they may be secrets.
-#[derive(Clone, PartialEq, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct PluginConfig(Map<String, Value>);
+pub(crate) struct PluginConfig {
+    /// The options as they were written.
+    options: Map<String, Value>,
+    /// The absolute directory of the config file, if they come from one.
+    #[serde(skip)]
+    pub(super) directory: Option<PathBuf>,
+}
 
 const NONE: &str = "none";
 const EXPECTED: &str = "\"none\", the name of a connector, or a table such as { tcp = { port = 9000 } }";
@@ -138,18 +148,30 @@ impl PluginConfig {
     /// Returns the value of one key.
     #[must_use]
     pub(crate) fn get(&self, key: &str) -> Option<&Value> {
-        self.0.get(key)
+        self.options.get(key)
     }
 
-    /// Returns all options, including secrets.
+    /// Returns where a path in the options leads.
+    pub(super) fn path(&self, written: impl AsRef<Path>) -> PathBuf {
+        self.directory.as_deref().unwrap_or_else(|| Path::new("")).join(written)
+    }
+
+    /// Returns all options as they were written, including secrets.
     #[must_use]
     pub(crate) fn to_value(&self) -> Value {
-        Value::Object(self.0.clone())
+        Value::Object(self.options.clone())
+    }
+}
+
+impl PartialEq for PluginConfig {
+    /// Compares what was written. All of a daemon's options have the same directory.
+    fn eq(&self, other: &Self) -> bool {
+        self.options == other.options
     }
 }
 
 impl fmt::Debug for PluginConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.0.keys().map(|key| (key, "***"))).finish()
+        f.debug_map().entries(self.options.keys().map(|key| (key, "***"))).finish()
     }
 }

@@ -11,7 +11,7 @@ use std::{
 use cluster_core::Reason;
 use cluster_sdk::config::{ConfigError, key_path};
 
-use super::{Config, DiagnosticOrigin, Severity, address::DerivedAddress};
+use super::{Config, DiagnosticOrigin, NamedFile, Severity, address::DerivedAddress};
 use crate::text::{joined, prefixed};
 
 /// How many errors about the items of one list are shown. A generated list tends to have the same mistake in all of them.
@@ -36,6 +36,8 @@ pub(crate) struct Diagnostic {
     pub(crate) help: Option<String>,
     /// The key's byte offset in the file.
     pub(crate) offset: Option<usize>,
+    /// The files that the key names. A change to one of them may solve the problem.
+    pub(crate) files: Vec<NamedFile>,
 }
 
 /// The errors in a configuration. It prints one per line, and dereferences to their [`Diagnostic`]s.
@@ -54,6 +56,8 @@ pub(crate) struct LoadedConfig {
     pub(crate) plugin_errors: Vec<Diagnostic>,
     /// The node's address, if it was derived from a network interface.
     pub(crate) derived_address: Option<DerivedAddress>,
+    /// The files that the options name.
+    pub(super) files: Vec<NamedFile>,
     file: PathBuf,
     spans: SpanMap,
 }
@@ -81,6 +85,7 @@ impl Diagnostic {
             message,
             help: None,
             offset: None,
+            files: Vec::new(),
         }
     }
 
@@ -137,6 +142,7 @@ impl LoadedConfig {
             plugin_warnings: Vec::new(),
             plugin_errors: Vec::new(),
             derived_address: None,
+            files: Vec::new(),
             file: file.to_owned(),
             spans,
         }
@@ -175,11 +181,12 @@ impl LoadedConfig {
     /// Creates an error about a key.
     #[must_use]
     pub(crate) fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
+        let files = self.files.iter().filter(|file| contains(path, &file.key)).cloned().collect();
         let path = self.in_file(path);
         // An error about a missing table points at the first line. JSON from a parent process has no lines.
         let line = (!self.spans.is_empty()).then(|| self.line_of(&path).unwrap_or(1));
         let offset = self.position_of(&path).map(|(_, offset)| offset);
-        Diagnostic { path, offset, ..Diagnostic::about_file(&self.file, line, message.into()) }
+        Diagnostic { path, offset, files, ..Diagnostic::about_file(&self.file, line, message.into()) }
     }
 
     /// Adds the file and the line number to a problem.

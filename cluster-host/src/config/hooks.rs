@@ -46,6 +46,7 @@ pub(crate) struct HookConfig {
     #[schemars(description = "unique name, under which the hook's position is saved")]
     pub(crate) name: String,
     /// Program and arguments, with the event on standard input.
+    #[schemars(extend("format" = "command"))]
     pub(crate) command: Option<Vec<String>>,
     /// URL to POST each event to.
     pub(crate) post: Option<Url>,
@@ -78,10 +79,13 @@ pub(crate) struct HookConfig {
     /// Bearer token for `post`.
     pub(crate) bearer: Option<Secret>,
     /// PEM file of CA certificates for `post`. Default: the system's.
+    #[schemars(extend("format" = "path"))]
     pub(crate) ca_file: Option<PathBuf>,
     /// PEM client certificate for `post`.
+    #[schemars(extend("format" = "path"))]
     pub(crate) client_cert: Option<PathBuf>,
     /// PEM private key for `client_cert`.
+    #[schemars(extend("format" = "path"))]
     pub(crate) client_key: Option<PathBuf>,
 }
 

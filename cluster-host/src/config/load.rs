@@ -8,7 +8,7 @@ use std::{
     io::Read as _,
     mem,
     os::unix::fs::FileTypeExt as _,
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
 };
 
 use cluster_core::TopologyName;
@@ -19,7 +19,7 @@ use cluster_sdk::{
 };
 use libcluster_engine::limits::SECRETS_MAX;
 use parking_lot::Mutex;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, schema_for};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -29,6 +29,7 @@ use super::{
     address::AddressHints,
     diagnostic::{contains, shortened},
     document::Document,
+    file_rules::FileRules,
     hooks,
     problems::Problems,
     settings::WrittenSecret,
@@ -152,10 +153,14 @@ fn load(
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let Document { mut value, spans, errors, services, service } = document;
-    let directory = path.parent().unwrap_or_else(|| Path::new(""));
-    if let Some(secret) = value.get_mut("secret") {
-        resolve_files(secret, directory);
+    let Document { mut value, spans, mut errors, services, service } = document;
+    // JSON from a parent process has no lines, and follows libcluster's rules.
+    let directory = path.parent().filter(|_| !spans.is_empty());
+    let mut files = Vec::new();
+    if let Some(directory) = directory {
+        let rules = FileRules::apply(directory, true, schema_for!(Config).as_value(), &mut value);
+        errors.0.extend(rules.errors.0);
+        files = rules.files;
     }
 
     let hints = AddressHints::new(&value, path, service.as_deref(), env);
@@ -164,7 +169,10 @@ fn load(
     let is_parsed = config.is_some();
     let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
     (loaded.config.services, loaded.config.service) = (services, service);
-    loaded.config.resolve_paths(directory);
+    loaded.files = files;
+    if let Some(directory) = directory.and_then(|it| path::absolute(Path::new(".").join(it)).ok()) {
+        loaded.config.topologies.values_mut().for_each(|topology| topology.set_directory(&directory));
+    }
 
     let mut errors = Vec::new();
     for error in parser.distinct_errors() {
@@ -328,21 +336,6 @@ impl ConfigParser {
             }
         }
         distinct
-    }
-}
-
-/// Resolves the relative file paths in a secret, or a list of secrets, against `directory`.
-fn resolve_files(secret: &mut Value, directory: &Path) {
-    if let Value::Array(secrets) = secret {
-        for secret in secrets.iter_mut() {
-            resolve_files(secret, directory);
-        }
-    } else if let Some(exact) = secret.get_mut("exact") {
-        resolve_files(exact, directory);
-    } else if let Some(Value::String(file)) = secret.get_mut("file")
-        && !file.is_empty()
-    {
-        *file = directory.join(&file).to_string_lossy().into_owned();
     }
 }
 

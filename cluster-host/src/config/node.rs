@@ -8,7 +8,7 @@ use libcluster_engine::limits::{
     ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, attribute_error, is_cluster_name,
     is_service_name,
 };
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{CheckConfig, problems::Problems};
@@ -48,7 +48,7 @@ pub(crate) struct NodeConfig {
     pub(crate) check: Option<CheckConfig>,
     /// Roles that the node holds while their checks pass. Each is a URL or a table like `check`.
     #[serde(default)]
-    #[schemars(with = "BTreeMap<String, String>")]
+    #[schemars(schema_with = "roles_schema")]
     pub(crate) roles: BTreeMap<String, CheckConfig>,
 }
 
@@ -157,4 +157,9 @@ fn node_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeName, D::
         Ok(_) => Ok(name),
         Err(error) => Err(D::Error::custom(format_args!("{:?} {error}; {}", name.as_str(), error.help()))),
     }
+}
+
+fn roles_schema(generator: &mut SchemaGenerator) -> Schema {
+    let check = generator.subschema_for::<CheckConfig>();
+    json_schema!({ "type": "object", "additionalProperties": { "anyOf": [{ "type": "string" }, check] } })
 }

@@ -12,8 +12,9 @@ use cluster_loader::{
 };
 use cluster_sdk::{ConfigError, ExportKind, host::PluginError};
 use libcluster_engine::{Identity, ResolvedPlugin, Surroundings};
+use serde_json::Value;
 
-use super::{DiagnosticOrigin, PluginConfig, Severity};
+use super::{DiagnosticOrigin, NamedFile, PluginConfig, Severity, file_rules::FileRules};
 use crate::text::with_help;
 
 /// How much of a plugin's errors goes into its topology's reason. `check` shows them all.
@@ -37,6 +38,8 @@ pub(crate) struct PluginProblem {
     pub(crate) origin: DiagnosticOrigin,
     /// At least one error, with its key relative to the topology.
     pub(crate) errors: Vec<ConfigError>,
+    /// The files that the options name, with their keys relative to the topology.
+    pub(super) files: Vec<NamedFile>,
 }
 
 impl PluginRef<'_> {
@@ -46,15 +49,16 @@ impl PluginRef<'_> {
         registry: &PluginRegistry,
         surroundings: &Surroundings,
     ) -> (ResolvedPlugin, Option<PluginProblem>) {
-        let ask =
-            |handle| ResolvedPlugin::new(handle, self.kind, self.name, self.config.to_value(), surroundings);
         let (source, mut plugin, problem) = match self.open(registry) {
             Ok((source, handle)) => {
-                let plugin = ask(handle);
+                let (plugin, files) = self.ask(handle, source.is_shipped(), surroundings);
                 let problem = plugin.problem.as_ref().map(|error| self.judge(error, source, registry));
-                (Some(source), plugin, problem)
+                (Some(source), plugin, problem.map(|problem| PluginProblem { files, ..problem }))
             }
-            Err(problem) => (None, ask(Arc::new(MissingPlugin(with_help(&problem.reason())))), Some(problem)),
+            Err(problem) => {
+                let stand_in = Arc::new(MissingPlugin(with_help(&problem.reason())));
+                (None, self.ask(stand_in, false, surroundings).0, Some(problem))
+            }
         };
 
         // The problem is part of the identity, so that the topology's reason follows it. Without an answer, the options
@@ -70,6 +74,31 @@ impl PluginRef<'_> {
         plugin.source = source.as_ref().map(Source::to_string);
         plugin.version = source.map(|it| it.manifest().version.clone());
         (plugin, problem)
+    }
+
+    /// Asks a loaded plugin about its options, after applying the rules of a config file. Also returns the files in them.
+    pub(crate) fn ask(
+        &self,
+        handle: PluginHandle,
+        is_ours: bool,
+        surroundings: &Surroundings,
+    ) -> (ResolvedPlugin, Vec<NamedFile>) {
+        let mut rules = None;
+        let apply = |schema: &Value, options: &mut Value| {
+            rules = self.config.directory.as_deref().map(|it| FileRules::apply(it, is_ours, schema, options));
+        };
+        let options = self.config.to_value();
+        let mut plugin = ResolvedPlugin::adapted(handle, self.kind, self.name, options, surroundings, apply);
+        let Some(FileRules { errors, mut files, .. }) = rules else { return (plugin, Vec::new()) };
+
+        // What the plugin has to say about such options would only mislead.
+        if !errors.0.is_empty() && plugin.has_answered() {
+            plugin.problem = Some(PluginError::Config(errors.0));
+        }
+        for file in &mut files {
+            file.key = format!("{}.{}", self.config_key, file.key);
+        }
+        (plugin, files)
     }
 
     /// Finds and loads the plugin.
@@ -115,7 +144,7 @@ impl PluginRef<'_> {
         // A third party's next version may reject options that the last one accepted. Ours only change with the daemon.
         let is_mistake = source.is_shipped() && rejected.is_none();
         let severity = if is_mistake { Severity::Error } else { Severity::Degraded };
-        PluginProblem { severity, origin: DiagnosticOrigin::Config, errors }
+        PluginProblem { severity, origin: DiagnosticOrigin::Config, errors, files: Vec::new() }
     }
 
     /// Creates a problem with the plugin as a whole.
@@ -126,7 +155,7 @@ impl PluginRef<'_> {
         };
         let mut error = ConfigError::new(key, reason.message());
         error.help = reason.help().map(str::to_owned);
-        PluginProblem { severity, origin: DiagnosticOrigin::Plugin, errors: vec![error] }
+        PluginProblem { severity, origin: DiagnosticOrigin::Plugin, errors: vec![error], files: Vec::new() }
     }
 }
 

@@ -4,12 +4,14 @@ use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use cluster_sdk::{
     Secret, SecretError,
-    config::{key_path, one_or_many},
+    config::{OneOrMany, key_path, one_or_many},
 };
 use libcluster_engine::{UNPROTECTED, limits::SECRET_BYTES_MIN};
+use schemars::schema_for;
 
 use super::{
-    LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,
+    LoadedConfig, TopologyConfig, failure_detector::default_cookie, file_rules::FileRules,
+    problems::Problems, settings::SYSTEM_DIRECTORY, topology,
 };
 
 /// Strategy options that hold a credential issued by another system.
@@ -22,11 +24,21 @@ const OTHERS_READ: u32 = 0o004;
 pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
     check_values(loaded, errors);
     check_topologies(loaded, errors);
+    check_line_ends(loaded, errors);
+}
+
+/// Refuses CRLF inside the `secret` of a strategy that would otherwise take the cluster's.
+fn check_line_ends(loaded: &LoadedConfig, errors: &mut Problems) {
+    for (path, secret) in of_strategies(loaded, "secret", |topology| topology.properties.needs_secret) {
+        if let Err(error @ SecretError::CarriageReturn(_)) = secret.reveal_shared() {
+            errors.add(path, error.to_string());
+        }
+    }
 }
 
 /// Refuses a secret that is just the name of its source.
 fn check_values(loaded: &LoadedConfig, errors: &mut Problems) {
-    let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
+    let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key, |_| true));
     for (path, secret) in of_cluster(loaded).into_iter().chain(credentials) {
         let value = match secret.reveal() {
             Ok(value) => value,
@@ -87,7 +99,8 @@ fn of_cluster(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
     let common = &loaded.config.secret;
     let of_detector = loaded.config.failure_detector.iter().flat_map(|detector| &detector.secret);
     let of_detector = of_detector.map(|it| ("failure_detector.secret".to_owned(), it.clone()));
-    let overrides = of_detector.chain(of_strategies(loaded, "secret")).filter(|(_, it)| !common.contains(it));
+    let overrides =
+        of_detector.chain(of_strategies(loaded, "secret", |_| true)).filter(|(_, it)| !common.contains(it));
     common.iter().map(|it| ("secret".to_owned(), it.clone())).chain(overrides).collect()
 }
 
@@ -104,10 +117,18 @@ fn cookies(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
     cookies
 }
 
-fn of_strategies(loaded: &LoadedConfig, key: &str) -> Vec<(String, Secret)> {
+fn of_strategies(
+    loaded: &LoadedConfig,
+    key: &str,
+    is_wanted: fn(&TopologyConfig) -> bool,
+) -> Vec<(String, Secret)> {
     let mut found = Vec::new();
-    for (name, topology) in &loaded.config.topologies {
-        let secrets = topology.config.get(key).and_then(|value| one_or_many::<_, Secret>(value).ok());
+    for (name, topology) in loaded.config.topologies.iter().filter(|(_, topology)| is_wanted(topology)) {
+        let mut value = topology.config.get(key).cloned().unwrap_or_default();
+        if let Some(directory) = &topology.config.directory {
+            FileRules::apply(directory, false, schema_for!(OneOrMany<Secret>).as_value(), &mut value);
+        }
+        let secrets = one_or_many::<_, Secret>(value).ok();
         let path = format!("{}.config.{key}", topology::path(name));
         found.extend(secrets.into_iter().flatten().map(|secret| (path.clone(), secret)));
     }

@@ -1,11 +1,6 @@
 //! The typed configuration.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
 use cluster_core::TopologyName;
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
@@ -108,6 +103,7 @@ pub(crate) struct ApiConfig {
     pub(crate) probe_listen: Option<ListenAddress>,
     /// File of up to 8 tokens, one per line and at least 16 characters each, with `#` for comments. Mode 0440 or
     /// stricter.
+    #[schemars(extend("format" = "path"))]
     pub(crate) token_file: Option<PathBuf>,
     /// TLS for a port.
     pub(crate) tls: Option<TlsConfig>,
@@ -199,25 +195,6 @@ impl Config {
             } else {
                 errors.add("node.attributes", message);
             }
-        }
-    }
-
-    /// Resolves relative paths against the config file's directory.
-    pub(super) fn resolve_paths(&mut self, directory: &Path) {
-        let mut paths = Vec::from_iter(&mut self.state.directory);
-        paths.extend(&mut self.api.token_file);
-        if let Some(TlsConfig { certificate, key, client_ca }) = &mut self.api.tls {
-            paths.extend([certificate, key]);
-            paths.extend(client_ca);
-        }
-        if let Some(node) = &mut self.node {
-            for check in node.roles.values_mut().chain(&mut node.check) {
-                paths.extend(&mut check.ca_file);
-            }
-        }
-
-        for path in paths {
-            *path = directory.join(&path);
         }
     }
 }

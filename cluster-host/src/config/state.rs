@@ -17,6 +17,7 @@ pub(crate) struct StateConfig {
     /// This daemon's own directory, relative to the config file and created with mode 0700. Default: `CLUSTER-NODE` in
     /// `$STATE_DIRECTORY` or `~/.local/state/cluster-host`. A watcher's `NODE` is `watcher-` plus a hash of the
     /// config's path.
+    #[schemars(extend("format" = "path"))]
     pub(crate) directory: Option<PathBuf>,
 }
 

@@ -1,3 +1,4 @@
+mod files;
 mod hooks;
 mod seeds;
 mod third_parties;

@@ -1,6 +1,6 @@
 //! `[topologies.NAME]`: a topology's strategy, seeds and connector, and their options.
 
-use std::{iter, num::NonZeroUsize};
+use std::{iter, num::NonZeroUsize, path::Path};
 
 use cluster_core::{Address, Allow, HostError, TopologyName};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
@@ -146,6 +146,14 @@ impl TopologyConfig {
         let help = "write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`";
         (self.only_lists && !self.seeds.entries().is_empty())
             .then(|| ConfigError::new("seeds", message).with_help(help))
+    }
+
+    /// Records that the options of the strategy and the connector come from a file in `directory`.
+    pub(super) fn set_directory(&mut self, directory: &Path) {
+        self.config.directory = Some(directory.to_owned());
+        if let ConnectConfig::Connector(connector) = &mut self.connect {
+            connector.config.directory = Some(directory.to_owned());
+        }
     }
 
     /// Records what the strategy has said about itself.

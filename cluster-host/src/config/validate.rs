@@ -50,6 +50,9 @@ pub(crate) fn validate(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> 
     let mut problems = Problems::default();
     secrets::validate(loaded, &mut problems);
     check_detector(&loaded.config, &mut problems);
+    if let Err(error) = loaded.config.api.access().load() {
+        problems.add(error.option, error.why);
+    }
     errors.extend(problems.0.into_iter().map(|problem| loaded.locate(problem)));
     errors
 }
@@ -70,7 +73,11 @@ fn ask_plugins(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> Vec<Diag
     }
 
     let mut diagnostics = Vec::new();
-    for (path, PluginProblem { severity, origin, errors }) in problems {
+    for (path, PluginProblem { severity, origin, errors, files }) in problems {
+        for mut file in files {
+            file.key = format!("{path}.{}", file.key);
+            loaded.files.push(file);
+        }
         for error in errors {
             diagnostics.push(Diagnostic { severity, origin, ..loaded.locate(error.within(&path)) });
         }
@@ -191,7 +198,8 @@ fn different_cookie(topology: &TopologyConfig) -> Option<&'static str> {
     let connector = topology.connect.connector()?;
     let of_strategy = topology.cookie()?;
     let option = |key| connector.config.get(key)?.as_str();
-    let named = option("cookie_file").map(Secret::file).or_else(|| option("cookie_env").map(Secret::env));
+    let file = option("cookie_file").map(|file| Secret::file(connector.config.path(file)));
+    let named = file.or_else(|| option("cookie_env").map(Secret::env));
     let of_connector = named.map_or_else(default_cookie, Secret::exact);
     if connector.name != CONNECTOR_DEFAULT || of_strategy == of_connector {
         return None;

@@ -11,11 +11,14 @@ use serde::Deserialize;
 #[non_exhaustive]
 pub struct TlsConfig {
     /// Certificate file, including any intermediates.
+    #[schemars(extend("format" = "path"))]
     pub certificate: PathBuf,
     /// Unencrypted private key file, with mode 0440 or stricter.
+    #[schemars(extend("format" = "path"))]
     pub key: PathBuf,
     /// CA file for client certificates (mTLS).
     #[serde(default)]
+    #[schemars(extend("format" = "path"))]
     pub client_ca: Option<PathBuf>,
 }
 

@@ -35,6 +35,7 @@ parser_options! {
     #[non_exhaustive]
     pub struct ExecConfig {
         /// Program and arguments, without a shell. For pipes, use `["bash", "-euo", "pipefail", "-c", "…"]`.
+        #[schemars(extend("format" = "command"))]
         pub command: Vec<String>,
         /// Delay between runs, ±10 %. Retries back off from 500 ms.
         #[serde(default = "default_interval")]

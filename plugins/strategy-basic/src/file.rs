@@ -45,7 +45,8 @@ parser_options! {
     /// half-written.
     #[non_exhaustive]
     pub struct FileConfig {
-        /// Absolute path. Symlinks are followed and watched.
+        /// Path, which must be absolute except in a config file. Symlinks are followed and watched.
+        #[schemars(extend("format" = "path"))]
         pub path: PathBuf,
         /// How often to check anyway, for network file systems.
         #[serde(default = "default_interval")]

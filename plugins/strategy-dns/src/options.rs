@@ -40,6 +40,7 @@ macro_rules! dns_options {
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
             /// File with the resolver's settings, reread before each lookup. Default: "/etc/resolv.conf", or on
             /// Windows, the adapters' settings.
+            #[schemars(extend("format" = "path"))]
             pub resolv_conf: Option<std::path::PathBuf>,
             /// Time limit per query and server. Default: from `resolv_conf`, or "2s".
             pub timeout: Option<cluster_sdk::ConfigDuration>,

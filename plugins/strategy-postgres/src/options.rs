@@ -26,10 +26,13 @@ pub struct PostgresConfig {
     /// `ca_file` and "prefer" without.
     pub sslmode: Option<SslMode>,
     /// PEM file of CA certificates. Default: `sslrootcert`, or the system's for "verify-full".
+    #[schemars(extend("format" = "path"))]
     pub ca_file: Option<PathBuf>,
     /// PEM client certificate, with intermediates. Default: `sslcert`.
+    #[schemars(extend("format" = "path"))]
     pub client_cert: Option<PathBuf>,
     /// PEM private key for `client_cert`. Default: `sslkey`.
+    #[schemars(extend("format" = "path"))]
     pub client_key: Option<PathBuf>,
     /// `TABLE` or `SCHEMA.TABLE`, created if missing. Default: `public.cluster_nodes`.
     #[serde(default)]

@@ -35,6 +35,7 @@ pub struct ErlangHosts {
 pub struct ErlangHostsConfig {
     /// The file's path. Default: the first `.hosts.erlang` in the current directory, `$HOME` or OTP's root (`$ROOTDIR`,
     /// or through `erl`). Without one, the topology is degraded.
+    #[schemars(extend("format" = "path"))]
     pub file: Option<PathBuf>,
     /// Time between rounds, ±10 %, at least "100ms".
     pub polling_interval: ConfigDuration,

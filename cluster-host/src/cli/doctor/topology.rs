@@ -113,13 +113,8 @@ impl TopologyCheck<'_> {
                 let description = format!("{kind} {name} of {} {}", manifest.name, manifest.version);
                 self.report.add(Phase::Plugin, Check::pass("plugin", &description));
                 let surroundings = self.loaded.config.surroundings();
-                let ResolvedPlugin { name, config, .. } = ResolvedPlugin::new(
-                    Arc::clone(&plugin),
-                    kind,
-                    name,
-                    wanted.config.to_value(),
-                    &surroundings,
-                );
+                let (ResolvedPlugin { name, config, .. }, _files) =
+                    wanted.ask(Arc::clone(&plugin), source.is_shipped(), &surroundings);
                 return Some(Component { kind, name, config, plugin, description });
             }
             Err(problem) => problem.reason(),

@@ -57,6 +57,18 @@ impl ResolvedPlugin {
         config: Value,
         surroundings: &Surroundings,
     ) -> Self {
+        Self::adapted(handle, kind, name, config, surroundings, |_, _| {})
+    }
+
+    /// Like [`new`](Self::new), but `adapt` gets the schema, and may change the options before the plugin sees them.
+    pub fn adapted(
+        handle: PluginHandle,
+        kind: ExportKind,
+        name: &str,
+        config: Value,
+        surroundings: &Surroundings,
+        adapt: impl FnOnce(&Value, &mut Value),
+    ) -> Self {
         let has_own_secret = config.get(SECRET_OPTION).is_some();
         let mut plugin = Self {
             kind,
@@ -71,7 +83,7 @@ impl ResolvedPlugin {
             version: None,
         };
 
-        let needs = plugin.ask_for_needs(surroundings);
+        let needs = plugin.ask_for_needs(surroundings, adapt);
         if let Some(offer) = &mut plugin.offer {
             offer.schema = Value::Null;
         }
@@ -107,8 +119,15 @@ impl ResolvedPlugin {
     }
 
     /// Reads the description and the properties, and supplies the secret.
-    fn ask_for_needs(&mut self, surroundings: &Surroundings) -> Result<(), PluginError> {
+    fn ask_for_needs(
+        &mut self,
+        surroundings: &Surroundings,
+        adapt: impl FnOnce(&Value, &mut Value),
+    ) -> Result<(), PluginError> {
         self.offer = find_export(&*self.handle, self.kind, &self.name)?;
+        if let Some(offer) = &self.offer {
+            adapt(&offer.schema, &mut self.config);
+        }
         if self.kind == ExportKind::Connector {
             return Ok(());
         }

@@ -20,6 +20,7 @@ use crate::{
 #[serde(deny_unknown_fields, default)]
 pub struct ErlangConfig {
     /// File with the cookie, reread for each connection. Default: `$HOME/.erlang.cookie`.
+    #[schemars(extend("format" = "path"))]
     pub cookie_file: Option<PathBuf>,
     /// Variable with the cookie. Replaces `cookie_file`.
     pub cookie_env: Option<String>,

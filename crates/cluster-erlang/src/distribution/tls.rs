@@ -51,10 +51,13 @@ use crate::small_file;
 #[serde(deny_unknown_fields)]
 pub(crate) struct TlsConfig {
     /// The daemon's certificate, followed by any intermediates. Required if nodes set `fail_if_no_peer_cert`.
+    #[schemars(extend("format" = "path"))]
     certfile: Option<PathBuf>,
     /// The certificate's private key, unencrypted. Default: the key in `certfile`.
+    #[schemars(extend("format" = "path"))]
     keyfile: Option<PathBuf>,
     /// Trusted CA certificates, required with `verify_peer`. The system's are never used.
+    #[schemars(extend("format" = "path"))]
     cacertfile: Option<PathBuf>,
     /// Whether to verify nodes; by default, `verify_peer`. `verify_none`, the BEAM's default up to OTP 25, ignores
     /// `cacertfile` and lets an attacker impersonate nodes and read or change all traffic.

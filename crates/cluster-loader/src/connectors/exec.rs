@@ -25,10 +25,13 @@ const LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub struct ExecConfig {
     /// Command that connects a node. Its standard input is one line of JSON, with the node's `name`, `addresses`,
     /// `attributes` and `incarnation`.
+    #[schemars(extend("format" = "command"))]
     connect: Vec<String>,
     /// Command that disconnects a node, given only its name. Without it, connections stay open.
+    #[schemars(extend("format" = "command"))]
     disconnect: Option<Vec<String>>,
     /// Command that prints the nodes with a live connection, one per line. Without it, lost connections go unnoticed.
+    #[schemars(extend("format" = "command"))]
     list: Option<Vec<String>>,
     /// Don't disconnect a member whose machine is unreachable, if that costs more than a timeout.
     #[serde(default)]

@@ -41,6 +41,7 @@ pub struct TokenConfig {
     #[serde(default)]
     pub form: BTreeMap<String, Secret>,
     /// Command that prints the token within `timeout`.
+    #[schemars(extend("format" = "command"))]
     pub command: Option<Vec<String>>,
 }
 

@@ -45,12 +45,16 @@ pub struct HttpOptions {
     /// Token to send as `authorization: Bearer TOKEN`.
     pub bearer: Option<Secret>,
     /// PEM file of CA certificates. Changes apply without a restart. Default: the system's.
+    #[schemars(extend("format" = "path"))]
     pub ca_file: Option<PathBuf>,
     /// PEM client certificate, with intermediates.
+    #[schemars(extend("format" = "path"))]
     pub client_cert: Option<PathBuf>,
     /// PEM private key for `client_cert`.
+    #[schemars(extend("format" = "path"))]
     pub client_key: Option<PathBuf>,
     /// Unix socket to use instead of the URL's host or a proxy.
+    #[schemars(extend("format" = "path"))]
     pub unix_socket: Option<PathBuf>,
 }
 
