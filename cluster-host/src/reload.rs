@@ -24,7 +24,7 @@ use cluster_sdk::{config::key_path, watch::FileWatcher};
 use tokio::{
     sync::{Mutex, Semaphore, watch},
     task::spawn_blocking,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tracing::{info, warn};
 
@@ -40,7 +40,7 @@ pub(crate) use self::{
     diff::ConfigDiff,
 };
 use crate::{
-    config::{self, Config, Diagnostic},
+    config::{self, Config, Diagnostic, NamedFile},
     net::FileId,
     platform,
     resolved::{PluginError, ResolvedConfig},
@@ -57,6 +57,8 @@ const FILES_MAX: usize = 4_096;
 const QUIET: Duration = Duration::from_millis(500);
 /// The longest delay while the files keep changing.
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often to look at the files that a reload was refused for.
+const AWAITED_INTERVAL: Duration = Duration::from_secs(1);
 /// How many reloads can outlive their callers: one that runs, and one that waits. The second has yet to read the files,
 /// so it also does the job of any further caller that gives up.
 const DETACHED_RELOADS_MAX: usize = 2;
@@ -83,6 +85,8 @@ struct LastSeen {
     read: Fingerprint,
     /// The keys that need a restart, if the last reload was refused because of them.
     restart_keys: Option<RestartRequired>,
+    /// The files that the last reload's errors are about, such as a secret that hasn't arrived yet.
+    awaited: Vec<NamedFile>,
 }
 
 /// The metadata of every file that a reload reads. It changes with a file's content or permissions.
@@ -170,7 +174,7 @@ impl ConfigReloader {
             service: started.service.clone(),
             meters,
             active,
-            seen: Mutex::new(LastSeen { read, restart_keys: None }),
+            seen: Mutex::new(LastSeen { read, restart_keys: None, awaited: Vec::new() }),
             detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
             refused: watch::Sender::new(false),
         }
@@ -206,7 +210,10 @@ impl ConfigReloader {
 
             // Compare only once the watcher exists, so that no change can slip in between.
             if !self.is_outdated().await {
-                watcher.changed().await?;
+                tokio::select! {
+                    change = watcher.changed() => drop(change?),
+                    () = self.awaited_file_changed() => {}
+                }
             }
             let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
             let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
@@ -215,6 +222,17 @@ impl ConfigReloader {
             drop(self.active.turn().await);
             if self.is_outdated().await {
                 let _logged = self.reload().await;
+            }
+        }
+    }
+
+    /// Waits for a change to a file that a reload was refused for. Its directory may not exist yet, so this polls.
+    async fn awaited_file_changed(&self) {
+        let mut refused = self.refused();
+        while refused.wait_for(|is_refused| *is_refused).await.is_ok() {
+            sleep(AWAITED_INTERVAL).await;
+            if self.seen.lock().await.awaited.iter().any(NamedFile::has_changed) {
+                return;
             }
         }
     }
@@ -254,6 +272,10 @@ impl ConfigReloader {
             Err(ReloadError::RestartRequired { keys, .. }) => Some(keys.clone()),
             _ => None,
         };
+        seen.awaited = match &outcome {
+            Err(ReloadError::Problems(problems)) => problems.iter().flat_map(|it| it.files.clone()).collect(),
+            _ => Vec::new(),
+        };
         self.meters.reloaded(outcome.is_ok());
         log_outcome(&outcome);
         let is_refused = outcome.is_err();
@@ -264,7 +286,9 @@ impl ConfigReloader {
     /// Whether the files have changed since they were last read.
     pub(crate) async fn is_outdated(&self) -> bool {
         let registry = self.active.registry().await;
-        self.seen.lock().await.read != Fingerprint::new(&self.config, registry.directories())
+        let seen = self.seen.lock().await;
+        seen.read != Fingerprint::new(&self.config, registry.directories())
+            || seen.awaited.iter().any(NamedFile::has_changed)
     }
 
     /// Returns a channel that tells whether the last reload was refused.
