@@ -1,5 +1,7 @@
 //! `cluster-host run`: runs the daemon in the foreground.
 
+mod failure;
+
 use std::{
     collections::BTreeSet,
     net::IpAddr,
@@ -80,25 +82,27 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     if let Err(error) = platform::raise_files_limit() {
         warn!(err = %error, "cannot raise the limit of open files");
     }
-    let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {
+    let start = args.stdio.then(stdio::read_start).transpose().map_err(Failure::mistake);
+    let ended = start.and_then(|start| {
         let directories = args.directory.for_config(args.config.as_deref());
         let read = args.config.as_ref().map(|file| Fingerprint::new(file, &directories));
-        let mut registry = args.directory.scan(&directories, args.config.as_deref())?;
+        let mut registry =
+            args.directory.scan(&directories, args.config.as_deref()).map_err(Failure::mistake)?;
         let mut prepared = match start {
             Some(StartMessage { check: true, settings, .. }) => {
                 stdio::start::check(&settings, &mut registry)?;
                 return Ok(Exit::Success);
             }
-            start => prepare(args, service?, start, registry)?,
+            start => prepare(args, service.map_err(Failure::mistake)?, start, registry)?,
         };
         if let Some(read) = read {
             prepared.builder = prepared.builder.files_read(read);
         }
 
         let runtime = clock::runtime()?;
-        runtime.block_on(serve(args, prepared))
+        Ok(runtime.block_on(serve(args, prepared))?)
     });
-    let exit = ended.unwrap_or_else(|error| {
+    let exit = ended.unwrap_or_else(|Failure { error, exit }| {
         let text = format!("{error:#}");
         if args.stdio {
             logging::send_log(Level::ERROR, &text, None);
@@ -107,7 +111,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         } else {
             LOG_QUEUE.push(format!("cluster-host: {text}\n").as_bytes());
         }
-        Exit::Usage
+        exit
     });
     LOG_QUEUE.flush();
     exit.into()
@@ -164,13 +168,13 @@ fn prepare(
     service: Option<String>,
     start: Option<StartMessage>,
     mut registry: PluginRegistry,
-) -> anyhow::Result<Prepared> {
+) -> Result<Prepared, Failure> {
     let loaded = match (&start, &args.config) {
         (Some(start), _) => stdio::start::load(&start.settings, &mut registry),
         (None, Some(file)) => load_with_address(file, service.as_deref(), &mut registry),
-        (None, None) => anyhow::bail!("--config is required"),
+        (None, None) => return Err(Failure::mistake(anyhow::anyhow!("--config is required"))),
     };
-    let loaded = loaded.map_err(|errors| config_error(&errors))?;
+    let loaded = loaded.map_err(|errors| Failure::of_config(&errors))?;
     for error in &loaded.plugin_errors {
         warn!(details = %error, "configuration error");
     }
@@ -183,7 +187,7 @@ fn prepare(
     if loaded.config.node.is_none() && !args.stdio {
         info!(help = "to join as a member, add [node] to the config file", "running as a watcher");
     }
-    check_instance(args, &loaded)?;
+    check_instance(args, &loaded).map_err(Failure::mistake)?;
     let derived_address = loaded.derived_address;
     let config = loaded.config;
     let api = bind_api(args, &config.api)?;
@@ -311,7 +315,7 @@ fn load_with_address(
 }
 
 /// Binds the API's sockets. Hooks use the first one.
-fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>> {
+fn bind_api(args: &RunArgs, config: &ApiConfig) -> Result<Vec<Listener>, Failure> {
     let addresses = if args.listen.is_empty() { config.listen.as_slice() } else { &args.listen };
     let bound = addresses.iter().map(|address| Listener::bind_with_access(address, &config.access()));
     let mut listeners = bound.collect::<Result<Vec<_>, _>>()?;
@@ -320,18 +324,17 @@ fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>>
         match Listener::bind(&ListenAddress::Unix(default_socket(args.instance.as_ref()))) {
             Ok(socket) => listeners.insert(0, socket),
             Err(error @ ListenError::InUse(_)) if listeners.is_empty() => {
-                anyhow::bail!("{error}; {INSTANCE_HELP}")
+                return Err(anyhow::anyhow!("{error}; {INSTANCE_HELP}").into());
             }
             Err(error) if listeners.is_empty() => return Err(error.into()),
             Err(error) => warn!(err = %error, help = INSTANCE_HELP, "the API has only its port"),
         }
     }
     if let Some(group) = &args.socket_group {
-        let id = group_id(group)?;
+        let id = group_id(group).map_err(Failure::mistake)?;
         let allowed = listeners.iter().try_for_each(|listener| listener.allow_group(id));
-        allowed.with_context(|| {
-            format!("cannot apply --socket-group {group}, which must be a group of this user")
-        })?;
+        let context = || format!("cannot apply --socket-group {group}, which must be a group of this user");
+        allowed.with_context(context).map_err(Failure::mistake)?;
     }
     Ok(listeners)
 }

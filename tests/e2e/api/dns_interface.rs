@@ -121,7 +121,7 @@ fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
     assert!(metric(&host, "cluster_dns_queries_total{result=\"dropped\"}") > 0);
 
     let second = Host::start(launch);
-    assert_eq!(second.wait_end().code(), Some(2));
+    assert_eq!(second.wait_end().code(), Some(1));
     assert!(second.log().contains("set another `listen` in [dns]"), "{}", second.log());
 }
 

@@ -57,7 +57,7 @@ fn replaces_the_socket_of_a_killed_daemon() {
     let second =
         cluster_host(&["run", "--config", config.to_str().unwrap(), "--plugins", plugins, "--listen", &api]);
     let (code, _, errors) = outcome(&second);
-    assert_eq!(code, Some(2), "{errors}");
+    assert_eq!(code, Some(1), "{errors}");
     assert!(errors.contains("another process listens there"), "{errors}");
     assert_eq!(alice.members()["self"], ALICE);
 }

@@ -182,14 +182,14 @@ fn run_fails_without_a_usable_address_for_probes() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (config, plugins) = (config.to_str().unwrap(), plugins.path().to_str().unwrap());
     let api = format!("unix:{}", scratch.path().join("api.sock").display());
-    let run = |address: &str| {
+    let run = |address: &str, expected| {
         let run =
             ["run", "--config", config, "--plugins", plugins, "--listen", &api, "--probe-listen", address];
         let (code, _, errors) = outcome(&cluster_host(&run));
-        assert_eq!(code, Some(2), "{errors}");
+        assert_eq!(code, Some(expected), "{errors}");
         errors
     };
     let address = listener.local_addr().unwrap().to_string();
-    assert!(run(&address).contains("another process listens there"));
-    assert!(run("4445").contains("is not a valid address"));
+    assert!(run(&address, 1).contains("another process listens there"));
+    assert!(run("4445", 2).contains("is not a valid address"));
 }

@@ -231,7 +231,7 @@ fn two_daemons_cannot_share_a_state_directory() {
         "another cluster-host uses the state directory {}; give each its own directory",
         state.display()
     );
-    assert_eq!(code, Some(2), "{errors}");
+    assert_eq!(code, Some(1), "{errors}");
     assert_eq!(errors.lines().filter(|line| line.contains(&expected)).count(), 1, "{errors}");
     host.signal(Signal::TERM);
     assert!(host.wait_end().success());
