@@ -9,3 +9,5 @@ mod sd_notify;
 #[cfg(target_os = "linux")]
 mod shortage;
 mod shutdown;
+#[cfg(target_os = "linux")]
+mod surroundings;
