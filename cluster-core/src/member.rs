@@ -10,7 +10,7 @@ use std::{
 
 use cluster_types::{
     Attributes, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName, host_and_port,
-    names,
+    is_loopback_host, names,
 };
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
@@ -282,6 +282,19 @@ impl Member {
         let (host, port) = host_and_port(address);
         let mut own = self.addresses.iter().map(|it| host_and_port(it)).chain([(self.name.host(), None)]);
         own.any(|(own_host, own_port)| own_host == host && (port.is_none() || port == own_port))
+    }
+
+    /// Whether the member runs on the local machine, which has these host names and addresses apart from loopback.
+    ///
+    /// Only its name and its first address count.
+    #[must_use]
+    pub fn is_nearby(&self, local_hosts: &BTreeSet<String>) -> bool {
+        let host = self.name.host();
+        let address = self.addresses.first().map(|address| host_and_port(address).0);
+        // A node on another machine may announce a loopback address by mistake, so only the name counts for that.
+        is_loopback_host(host)
+            || local_hosts.contains(host)
+            || address.is_some_and(|address| local_hosts.contains(address))
     }
 
     /// Whether the daemon can't reach one of the member's addresses, although another path to its machine works.

@@ -8,7 +8,6 @@ use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
 use cluster_types::{
     Node, NodeName, Now, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName,
-    host_and_port, is_loopback_host,
 };
 use tracing::debug;
 
@@ -379,7 +378,7 @@ impl Membership {
         let standing = Standing {
             contact,
             outage,
-            is_nearby: member.as_ref().is_some_and(|member| self.is_nearby(member)),
+            is_nearby: member.as_ref().is_some_and(|member| member.is_nearby(&self.local_hosts)),
             has_expired: cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired),
         };
 
@@ -412,16 +411,6 @@ impl Membership {
         if !(is_removed && is_only_update) {
             self.emit_changes(member, Change { node, cause, now });
         }
-    }
-
-    /// Whether a member runs on the daemon's own machine, judging by its name and its first address.
-    fn is_nearby(&self, member: &Member) -> bool {
-        let host = member.name.host();
-        let address = member.addresses.first().map(|address| host_and_port(address).0);
-        // A node on another machine may announce a loopback address by mistake, so only the name counts for that.
-        is_loopback_host(host)
-            || self.local_hosts.contains(host)
-            || address.is_some_and(|address| self.local_hosts.contains(address))
     }
 
     /// If a member claims a new role, the others that have this role must confirm it.
