@@ -22,7 +22,7 @@ use semver::Version;
 use super::backend::Backend;
 use crate::{
     clock,
-    net::{Interfaces, host_and_port, is_loopback_host},
+    net::Interfaces,
     status::{PluginUse, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
@@ -270,13 +270,7 @@ impl Checks {
         if is_machine_held {
             // One warning covers all of this machine's services.
             let hosts = Interfaces::read().hosts;
-            let is_local = |address| {
-                let (host, _port) = host_and_port(address);
-                is_loopback_host(host) || hosts.contains(host)
-            };
-            others.retain(|it| {
-                it.reason_code() != Some(ReasonCode::Draining) || !it.addresses_or_host().any(is_local)
-            });
+            others.retain(|it| it.reason_code() != Some(ReasonCode::Draining) || !it.is_nearby(&hosts));
         }
         self.add_not_up(others);
 

@@ -99,6 +99,31 @@ fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk()
     });
 }
 
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_a_hold_does_not_hide_the_drain_of_a_remote_member_with_a_loopback_address() {
+    lab::run(2, |lab| {
+        let start = |machine, node: &str| {
+            Host::start(Launch {
+                config: format!("{COMMON}node = {{ {node} }}"),
+                plugins: lab.plugins().to_owned(),
+                starter: lab.starter(machine),
+                ..Launch::default()
+            })
+        };
+        let held = start(1, "service = 'web'");
+        let remote = start(2, "service = 'db', addresses = ['10.77.0.2:5432', '127.0.0.1:5432']");
+        held.wait_up(&["db@10.77.0.2", "web@10.77.0.1"]);
+
+        assert!(held.cli("hold --reason disk").status.success());
+        assert!(remote.cli("drain").status.success());
+        held.wait_for("both warnings", || {
+            let checks = held.get("/v1/status")["checks"].to_string();
+            (checks.contains("this machine is held") && checks.contains("not up: db@10.77.0.2")).then_some(())
+        });
+    });
+}
+
 /// Returns the config of a `db` with this name, which saves its state in `home` unless `more` says otherwise.
 fn db(name: &str, more: &str, home: &TempDir) -> Launch {
     Launch {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Member, MemberState, NodeName, ReasonCode, host_and_port, is_loopback_host};
+use cluster_core::{Member, MemberState, NodeName, ReasonCode};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -50,7 +50,7 @@ async fn find_now(daemons: &[LocalDaemon]) -> Vec<Serving> {
     for daemon in daemons {
         // The hold has its own error for a daemon that doesn't answer.
         let Ok(list) = daemon.client.members().await else { continue };
-        for member in list.members.iter().filter(|member| may_serve(member) && is_on(member, &hosts)) {
+        for member in list.members.iter().filter(|member| may_serve(member) && member.is_nearby(&hosts)) {
             if !held.iter().any(|held| held.name == member.name) && !found.contains_key(&member.name) {
                 let known = daemon.client.explain(&member.name).await;
                 found.insert(member.name.clone(), known.is_ok_and(|it| it.takes_erlang == Some(true)));
@@ -63,13 +63,6 @@ async fn find_now(daemons: &[LocalDaemon]) -> Vec<Serving> {
 fn may_serve(member: &Member) -> bool {
     let is_warming_up = member.reason.as_ref().is_some_and(|it| it.code() == Some(ReasonCode::CheckFailed));
     member.is_up() || (is_warming_up && member.state != MemberState::Leaving)
-}
-
-fn is_on(member: &Member, hosts: &BTreeSet<String>) -> bool {
-    // A node on another machine may announce a loopback address by mistake, so only the name counts for that.
-    let mut addresses = member.addresses.iter().map(|address| host_and_port(address).0);
-    let host = member.name.host();
-    is_loopback_host(host) || hosts.contains(host) || addresses.any(|it| hosts.contains(it))
 }
 
 pub(super) fn print(out: &mut dyn Write, serving: &[Serving]) -> io::Result<()> {
