@@ -330,12 +330,13 @@ impl LocalNodeTracker {
         }
         next.refresh();
 
-        // A configured node may already exceed the limit, if nothing sends it in a datagram. It just can't
-        // grow. A hold's reason gives way.
+        // A configured node may already exceed a limit: its roles come on top of its attributes, and its size doesn't
+        // matter if nothing sends it in a datagram. It just can't grow. A hold's reason gives way.
         let bytes = next.bytes_with_reason(None);
         let bytes_max = DESCRIPTION_BYTES_MAX.max(self.bytes_with_reason(None));
         let count = next.local.attributes.len();
-        if bytes > bytes_max || count > ATTRIBUTES_MAX {
+        let count_max = ATTRIBUTES_MAX.max(self.local.attributes.len());
+        if bytes > bytes_max || count > count_max {
             return Err(UpdateError::Invalid(format!(
                 "the node would have {count} attributes and {bytes} bytes with its name and addresses, but the limits are \
                  {ATTRIBUTES_MAX} and {DESCRIPTION_BYTES_MAX}; remove or shorten attributes"
@@ -748,6 +749,21 @@ mod tests {
             let local = tracker.local();
             assert_eq!((local.leaving, local.attributes.contains_key("role")), (is_kept, true));
         }
+    }
+
+    #[test]
+    fn a_node_with_a_role_and_all_its_attributes_can_do_anything_but_grow() {
+        let attributes = (0..ATTRIBUTES_MAX).map(|number| (format!("k{number}"), "v".to_owned()));
+        let mut tracker = tracker();
+        tracker.set_sidecar();
+        tracker.set_attributes(&LocalNode::default().with_attributes(attributes.collect()));
+        tracker.set_roles(["primary".to_owned()].iter());
+
+        tracker.update(NodeUpdate::draining(true)).unwrap();
+        assert!(tracker.local().leaving);
+        tracker.update(NodeUpdate::draining(false)).unwrap();
+        tracker.update(NodeUpdate::attributes([("k0", Some("w"))])).unwrap();
+        tracker.update(NodeUpdate::attributes([("another", Some("v"))])).unwrap_err();
     }
 
     #[test]
