@@ -3,7 +3,7 @@
 use axum::{
     body::Body,
     http::{
-        HeaderValue,
+        HeaderName, HeaderValue,
         header::{CACHE_CONTROL, CONTENT_TYPE},
     },
     response::{IntoResponse, Response},
@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::problem::{Problem, ProblemKind};
 
 pub(super) const JSON: &str = "application/json";
-pub(super) const EVENT_STREAM: &str = "text/event-stream";
+const EVENT_STREAM: &str = "text/event-stream";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The size at which a chunk of a long response is sent. Its last event or member may take it over this size.
@@ -26,6 +26,14 @@ pub(super) fn respond(content_type: &'static str, body: impl Into<Body>) -> Resp
         (CACHE_CONTROL, HeaderValue::from_static("no-store")),
     ];
     (headers, body.into()).into_response()
+}
+
+/// Creates a stream of server-sent events.
+pub(super) fn respond_events(body: Body) -> Response {
+    // Otherwise, nginx holds the events back until they fill a buffer:
+    // https://nginx.org/en/docs/http/ngx_http_proxy_module.html#proxy_buffering
+    let unbuffered = [(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"))];
+    (unbuffered, respond(EVENT_STREAM, body)).into_response()
 }
 
 pub(super) fn is_event_stream(response: &Response) -> bool {

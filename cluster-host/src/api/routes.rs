@@ -26,7 +26,7 @@ use super::{
     problem::{Problem, ProblemKind, bad_request, method_not_allowed},
     prometheus_sd::TargetsQuery,
     reload::reload_result,
-    response::{EVENT_STREAM, JSON, TEXT, respond, respond_json},
+    response::{JSON, TEXT, respond, respond_events, respond_json},
     selection::{Listed, Selection, matching},
     sse::{End, EventEncoder, EventStream},
 };
@@ -421,7 +421,7 @@ async fn events(
     let stream = stream.with_selection(Selection::new(filter, log, since));
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
-    Ok(respond(EVENT_STREAM, stream.into_body()))
+    Ok(respond_events(stream.into_body()))
 }
 
 async fn services(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
@@ -452,7 +452,7 @@ async fn service_endpoints(
     }
     let (results, permit) = (state.backend.follow(query), subscriber_permit(&state)?);
     let body = endpoint_stream::body(results, state.shutdown.clone(), state.keep_alive_interval, permit);
-    Ok(respond(EVENT_STREAM, body))
+    Ok(respond_events(body))
 }
 
 fn parse_follow(value: &str) -> Result<bool, Problem> {

@@ -13,6 +13,7 @@ async fn event_stream_has_cursors_as_ids() {
     assert!(
         head.starts_with("HTTP/1.0 200 OK\r\ncontent-type: text/event-stream\r\ncache-control: no-store\r\n")
     );
+    assert!(head.contains("\r\nx-accel-buffering: no"), "nginx would hold the events back: {head}");
     expect![[r#"
         id: 0192a5c7d1e8f402:8
         event: node_up
