@@ -101,12 +101,29 @@ impl DocumentReader<'_> {
 
                 let mut map = Map::new();
                 for (key, item) in table {
-                    let item = self.value(item.get_ref(), &key_path(path, key.get_ref()), key.span().start);
-                    map.insert(key.get_ref().to_string(), item);
+                    let name = self.key(key.get_ref(), path);
+                    let item_path = key_path(path, &name);
+                    let item = self.value(item.get_ref(), &item_path, key.span().start);
+                    if map.insert(name, item).is_some() {
+                        self.document.errors.add(&item_path, "two topologies have this name; rename one");
+                    }
                 }
                 Value::Object(map)
             }
         }
+    }
+
+    /// Returns a key of the table at `path`. Only a topology's name can have variables.
+    fn key(&mut self, key: &str, path: &str) -> String {
+        if path != "topologies" {
+            return key.to_owned();
+        }
+        self.expander.expand(key, Place::Plain).unwrap_or_else(|message| {
+            // With a valid name, the rest of the topology can still be checked.
+            let stand_in = key.replace(['$', '{', '}'], "");
+            self.document.errors.add(&key_path(path, &stand_in), message);
+            stand_in
+        })
     }
 
     /// Returns the number, or reports `error` if JSON can't represent it.

@@ -91,6 +91,18 @@ fn reads_all_options_and_their_defaults() {
 }
 
 #[test]
+fn a_topologys_name_can_have_variables() {
+    let topology = |name: &str| format!("[topologies.'{name}']\nstrategy = 'dns'\nconnect = 'none'\n");
+    let loaded = parse(&topology("at-${POD_IP}")).unwrap();
+    assert_eq!(loaded.config.topologies.keys().next().unwrap().as_str(), "at-10.0.0.7");
+
+    let unset = lines(&parse(&topology("${NO}-nodes")).unwrap_err());
+    assert!(unset.contains("environment variable NO is not set"), "{unset}");
+    let twice = lines(&parse(&(topology("${POD_IP}") + &topology("10.0.0.7"))).unwrap_err());
+    assert!(twice.contains("two topologies have this name"), "{twice}");
+}
+
+#[test]
 fn shows_no_secrets() {
     let text = "[topologies.a]\nstrategy = 'gossip'\nconnect = { tcp = { token = '${SECRET}' } }\nconfig = { secret = '${SECRET}' }\n";
     let loaded = parse(text).unwrap();

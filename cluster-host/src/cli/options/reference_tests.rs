@@ -45,7 +45,7 @@ A topology needs only a `strategy` or a list of `seeds`.
 ## Values
 
 - Unknown keys are errors.
-- Strings expand `${VAR}` and `${VAR:-default}`. Write `$$` for `$`.
+- Strings and topology names expand `${VAR}` and `${VAR:-default}`. Write `$$` for `$`.
 - A duration is `"500ms"`, `"1m30s"`, `"2h"`, or a number of milliseconds. A number from 1 to 99 is refused, because it's easily meant as seconds. In `prune`, `give_up_after` and `disconnect_after`, so is one up to 999.
 - A relative path starts at the config file's directory. That includes a secret's `file`, in any plugin, and a command's program if it has a slash. A command runs in the daemon's working directory, so write absolute paths in its arguments.
 - A [secret](../operations/security.md#how-secrets-are-read) is a string, `{ file = PATH }`, `{ env = NAME }` or `{ exact = SECRET }`.
