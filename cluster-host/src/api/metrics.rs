@@ -16,8 +16,11 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTi
 use cluster_client::{Hook, Topology};
 use cluster_core::{Health, MissingCause, MissingNode, Selected, Snapshot, TopologyName};
 
-use self::exposition::{Exposition, float};
 pub(super) use self::member_hashes::MemberHashes;
+use self::{
+    exposition::{Exposition, float},
+    member_hashes::Hashes,
+};
 use super::Backend;
 use crate::{clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth};
 
@@ -169,16 +172,19 @@ fn add_topology_members(
     metrics: &mut Exposition,
     backend: &dyn Backend,
     snapshot: &Snapshot,
-    topologies: BTreeMap<&TopologyName, u64>,
+    topologies: BTreeMap<&TopologyName, Hashes>,
 ) {
     let cluster = backend.counters().cluster.as_str();
     let mut members = Vec::new();
     let mut hashes = Vec::new();
+    let mut listed_hashes = Vec::new();
     for (name, hash) in topologies {
         for (state, count) in snapshot.members.census().topology(name).states.iter() {
             members.push(([("topology", name.as_str()), ("state", state.as_str())], float(count as u64)));
         }
-        hashes.push(([("cluster", cluster), ("topology", name.as_str())], float(hash)));
+        let labels = [("cluster", cluster), ("topology", name.as_str())];
+        hashes.push((labels, float(hash.members)));
+        listed_hashes.push((labels, float(hash.listed)));
     }
     metrics.gauge(
         "cluster_topology_members",
@@ -189,6 +195,11 @@ fn add_topology_members(
         "cluster_topology_members_hash",
         "Hash that is the same on all nodes that see the same members up in a topology.",
         hashes,
+    );
+    metrics.gauge(
+        "cluster_topology_listed_hash",
+        "Like the members hash, but without the local node unless the strategy lists it.",
+        listed_hashes,
     );
 }
 

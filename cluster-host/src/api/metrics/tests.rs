@@ -85,7 +85,8 @@ fn hash_is_the_sha256_of_the_names_that_are_up() {
     let mut mesh = [topology()];
     mesh[0].name = "mesh".parse().unwrap();
     let hashes = MemberHashes::default();
-    let hash = |members: Vec<cluster_core::Member>| hashes.of(&snapshot(1, members), &mesh)[&mesh[0].name];
+    let hash =
+        |members: Vec<cluster_core::Member>| hashes.of(&snapshot(1, members), &mesh)[&mesh[0].name].members;
     let connected = |name: &str, state, connection| reported_member(name, state, "mesh", connection);
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;
@@ -106,6 +107,34 @@ fn hash_is_the_sha256_of_the_names_that_are_up() {
     }
     assert_ne!(hash(vec![this, other(cluster_core::ConnectionState::Down)]), expected);
     assert!(expected < 1 << 48, "a float has 53 bits");
+}
+
+#[test]
+fn daemons_share_a_hash_unless_they_see_different_members() {
+    use cluster_core::ConnectionState::{Down, Up};
+
+    let hashes = |local: &str, other: &str, connection, includes_self| {
+        let mut this = bare_member(local, MemberState::Up);
+        this.is_self = true;
+        let state = if connection == Up { MemberState::Up } else { MemberState::Down };
+        let members = snapshot(1, [this, reported_member(other, state, "gossip", connection)]);
+        let mut topologies = [topology()];
+        topologies[0].status.includes_self = includes_self;
+        MemberHashes::default().of(&members, &topologies)[&topologies[0].name]
+    };
+    for (case, [of_a, of_b], includes_self, is_split) in [
+        ("both reach a database", [("db@h", Up), ("db@h", Up)], false, false),
+        ("neither reaches it", [("db@h", Down), ("db@h", Down)], false, false),
+        ("one reaches it", [("db@h", Up), ("db@h", Down)], false, true),
+        ("each lists the other", [("b@h", Up), ("a@h", Up)], false, false),
+        ("and they are cut off", [("b@h", Down), ("a@h", Down)], false, true),
+        ("each lists both", [("b@h", Up), ("a@h", Up)], true, false),
+        ("and they are cut off", [("b@h", Down), ("a@h", Down)], true, true),
+    ] {
+        let a = hashes("a@h", of_a.0, of_a.1, includes_self);
+        let b = hashes("b@h", of_b.0, of_b.1, includes_self);
+        assert_eq!(a.members != b.members && a.listed != b.listed, is_split, "{case}");
+    }
 }
 
 /// Returns the names of metrics in a text.
