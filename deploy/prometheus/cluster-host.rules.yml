@@ -2,6 +2,8 @@
 #
 #   promtool check rules cluster-host.rules.yml
 #   promtool test rules cluster-host.test.yml
+#
+# If a target has its own label `cluster` or `service`, Prometheus renames ours to `exported_cluster` or `exported_service`.
 groups:
   - name: cluster-host
     rules:
@@ -17,30 +19,37 @@ groups:
             connections of Erlang nodes are not affected. Check the service (systemctl status cluster-host, kubectl describe
             pod) and its log.
 
+      # Nodes that list the same other machines, such as databases, only have the second hash in common.
       - alert: ClusterSplit
         expr: >-
-          max by (cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
-          != min by (cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
+          max by (cluster, exported_cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
+          != min by (cluster, exported_cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
+          unless max by (cluster, exported_cluster, topology) (cluster_topology_listed_hash{job="cluster-host"})
+          == min by (cluster, exported_cluster, topology) (cluster_topology_listed_hash{job="cluster-host"})
         for: 3m
         labels:
           severity: critical
         annotations:
-          summary: "Nodes of cluster {{ $labels.cluster }} see different members in topology {{ $labels.topology }}"
+          summary: "Nodes of cluster {{ or $labels.exported_cluster $labels.cluster }} see different members in topology {{ $labels.topology }}"
           description: >-
             The cluster is split, or one node lags behind. To see the groups, query count_values by (topology) ("hash",
-            cluster_topology_members_hash). Then run cluster-host members on one node of each group, and cluster-host explain
+            cluster_topology_listed_hash). Then run cluster-host members on one node of each group, and cluster-host explain
             NODE for a node that only one group has.
 
       # A service whose instances have all left has no series, so the last hour counts too.
       - alert: ClusterServiceDown
         expr: >-
-          max by (cluster, service) (max_over_time(cluster_service_instances{job="cluster-host",state="up"}[1h]))
-          unless max by (cluster, service) (cluster_service_instances{job="cluster-host",state="up"}) > 0
+          max by (cluster, exported_cluster, service) (label_replace(
+          max_over_time(cluster_service_instances{job="cluster-host",state="up"}[1h]),
+          "service", "$1", "exported_service", "(.+)"))
+          unless max by (cluster, exported_cluster, service) (label_replace(
+          cluster_service_instances{job="cluster-host",state="up"},
+          "service", "$1", "exported_service", "(.+)")) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "No instance of service {{ $labels.service }} is up in cluster {{ $labels.cluster }}"
+          summary: "No instance of service {{ $labels.service }} is up in cluster {{ or $labels.exported_cluster $labels.cluster }}"
           description: >-
             cluster-host members --service NAME prints the reason for each instance. If you have removed the
             service, this alert ends after an hour.
@@ -57,15 +66,16 @@ groups:
             and the fix. denied: check credentials and permissions. stopped: the strategy failed too often and does not
             restart.
 
+      # A watch only reports changes, so its last report can be old while all is well.
       - alert: ClusterDiscoveryOutdated
         expr: >-
           time() - cluster_discovery_last_success_timestamp_seconds{job="cluster-host"} > 900
-          and on (instance, topology) cluster_topology_health{job="cluster-host",health="running"} == 0
+          and on (instance, topology) max_over_time(cluster_topology_health{job="cluster-host",health="running"}[15m]) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "Topology {{ $labels.topology }} at {{ $labels.instance }} has found no nodes for {{ $value | humanizeDuration }}"
+          summary: "Topology {{ $labels.topology }} at {{ $labels.instance }} has found no nodes for over 15 minutes"
           description: >-
             The topology is not healthy, and nodes that joined since then are missing. cluster-host topologies prints the
             reason and the fix. The members are updated automatically afterwards.

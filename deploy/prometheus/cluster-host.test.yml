@@ -180,3 +180,46 @@ tests:
         exp_samples:
           - { labels: '{service="billing"}', value: 1 }
           - { labels: '{service="mail"}', value: 1 }
+
+  # A watch that has had nothing to report for an hour, and then fails.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_topology_health{job="cluster-host",instance="a",topology="k8s",health="running"}'
+        values: "1x60 0x30"
+      - series: 'cluster_discovery_last_success_timestamp_seconds{job="cluster-host",instance="a",topology="k8s"}'
+        values: "0x90"
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClusterDiscoveryOutdated",alertstate="firing"})
+        eval_time: 74m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="ClusterDiscoveryOutdated",alertstate="firing"})
+        eval_time: 78m
+        exp_samples:
+          - { labels: "{}", value: 1 }
+
+  # Targets with their own `cluster` and `service`. Two healthy clusters share them, and one service fails.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="a",cluster="eu",exported_cluster="shop",topology="lan"}'
+        values: "7x10"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="b",cluster="eu",exported_cluster="bank",topology="lan"}'
+        values: "8x10"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="eu",exported_cluster="shop",service="metrics",exported_service="web",state="up"}'
+        values: "2 2 0x10"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="eu",exported_cluster="shop",service="metrics",exported_service="api",state="up"}'
+        values: "2x10"
+      - series: 'cluster_service_instances{job="cluster-host",instance="b",cluster="eu",exported_cluster="bank",service="metrics",exported_service="web",state="up"}'
+        values: "2x10"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ClusterSplit
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: ClusterServiceDown
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: eu, exported_cluster: shop, service: web }
+            exp_annotations:
+              summary: "No instance of service web is up in cluster shop"
+              description: >-
+                cluster-host members --service NAME prints the reason for each instance. If you have removed the
+                service, this alert ends after an hour.

@@ -17,22 +17,27 @@ use test_support::{
     write_file,
 };
 
-use super::prometheus::{Prometheus, rules_with_delay};
+use super::prometheus::{Prometheus, deploy, rules_with_delay};
 use crate::harness::{
     clients::metric,
     host::{BASIC, GOSSIP, Host, Launch, Plugins, children, cluster_host, outcome},
     lab::{self, GOSSIP_PORT, Lab, tool},
 };
 
-const MACHINES: usize = 20;
+const MACHINES: usize = 26;
 const PROBE_PORT: u16 = 4445;
 const SECRET: &str = "secret = \"the secret of the tests\"";
 const WRONG_SECRET: &str = "secret = \"the secret of another cluster\"";
 const NO_MULTICAST: &str = "ip daddr 224.0.0.0/4 drop";
 
 /// Parts of the rules that would take too long, and their replacements.
-const SHORTCUTS: [(&str, &str); 4] =
-    [("[5m]", "[15s]"), ("[10m]", "[5s]"), ("> 900", "> 5"), ("> 8000", "> 500")];
+const SHORTCUTS: [(&str, &str); 5] = [
+    ("[5m]", "[15s]"),
+    ("[10m]", "[5s]"),
+    ("> 900", "> 5"),
+    ("[15m]) == 0", "[5s]) == 0"),
+    ("> 8000", "> 500"),
+];
 
 /// The name of an alert, and the daemon or the cluster that it's about.
 type Alert = (String, String);
@@ -58,9 +63,12 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
         let mut site = Site::new(lab);
         let mut faults = [
             maintenance(&mut site),
+            two_workloads(&mut site),
             killed_daemon(&mut site),
             partition(&mut site),
+            partition_of_nodes_that_list_each_other(&mut site),
             dead_application(&mut site),
+            dead_application_with_target_labels(&mut site),
             wrong_secret_by_multicast(&mut site),
             wrong_secret_with_seeds(&mut site),
             deleted_secret(&mut site),
@@ -122,17 +130,45 @@ fn wait_firing(prometheus: &Prometheus, expected: &BTreeSet<Alert>) -> BTreeSet<
     }
 }
 
-/// Planned maintenance is no fault, so this cluster must stay quiet.
+/// Planned maintenance is no fault, so this cluster must stay quiet. It has the services guide's hosted database.
 fn maintenance<'a>(site: &mut Site<'a>) -> Fault<'a> {
-    let [serving, held] = site.start_pair("healthy");
+    let database = json!([{ "name": "db@shop.rds.example:5432", "attributes": { "service": "db" } }]);
+    let hosted = file_topology("hosted", &database, "connect = \"none\"\nfailure_detector = false");
+    let [serving, held] = site.start_pair_with("healthy", &hosted, 3);
 
-    let config = format!("cluster = \"healthy\"\n{SECRET}\nseeds = [{:?}]", site.address("healthy-1"));
+    let seed = site.address("healthy-1");
+    let config = format!("cluster = \"healthy\"\n{SECRET}\nseeds = [{seed:?}]\n{hosted}");
     let watcher = site.start("healthy-watcher", &config);
 
     Fault::new(&[], move || {
         run(&held, "hold --reason upgrade");
         for daemon in [&serving, &watcher] {
-            daemon.wait("the drain", |view| view.up().len() == 1);
+            daemon.wait("the drain", |view| view.up().len() == 2);
+        }
+    })
+}
+
+/// Two workloads share a namespace, and each sees only its own pods. A file takes the place of the API server.
+fn two_workloads<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    fs::create_dir_all("/run/secrets/cluster-host").unwrap();
+    assert!(cluster_host(&["keygen", "/run/secrets/cluster-host/secret"]).status.success());
+    let shipped = fs::read_to_string(deploy("kubernetes/sidecar/cluster.toml")).unwrap();
+    let (shipped, _source) = shipped.split_once("strategy = \"kubernetes\"").unwrap();
+    let config = format!("{shipped}strategy = 'file'\nconfig.path = '/run/${{WORKLOAD}}.json'\n");
+
+    let daemons = ["web-blue", "web-green"].map(|workload| {
+        let name = format!("healthy-{workload}");
+        let launch = site.prepare(&name, &config);
+        write_file(&source(workload), &json!([format!("web@{}", site.address(&name))]).to_string());
+
+        let env =
+            [("POD_NAMESPACE", "healthy-store"), ("WORKLOAD", workload), ("SERVICE", "web"), ("PORT", "80")];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        Host::start(Launch { env, ..launch })
+    });
+    Fault::new(&[], move || {
+        for daemon in &daemons {
+            daemon.wait("only its own pod", |view| view.up().len() == 1);
         }
     })
 }
@@ -146,10 +182,32 @@ fn killed_daemon<'a>(site: &mut Site<'a>) -> Fault<'a> {
 
 fn partition<'a>(site: &mut Site<'a>) -> Fault<'a> {
     let daemons = site.start_pair("split");
-    let lab = site.lab;
-    let machine = site.machine("split-2");
+    cut_off(site, "split", daemons)
+}
 
-    Fault::new(&[("ClusterSplit", "split")], move || {
+/// Neither list has the node itself, just like a list of databases.
+fn partition_of_nodes_that_list_each_other<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let first = site.daemons.len() + 1;
+    let daemons = [(1, first + 1), (2, first)].map(|(number, other)| {
+        let name = format!("mutual-{number}");
+        let path = source(&name);
+        write_file(&path, &json!([format!("web@{}", site.lab.address(other))]).to_string());
+
+        let topology = format!("[topologies.others]\nstrategy = 'file'\nconfig.path = {path:?}");
+        site.start(&name, &format!("cluster = 'mutual'\n{SECRET}\nnode.service = 'web'\n{topology}"))
+    });
+    for daemon in &daemons {
+        daemon.wait("both members", |view| view.up().len() == 2);
+    }
+    cut_off(site, "mutual", daemons)
+}
+
+/// Separates the daemons `CLUSTER-1` and `CLUSTER-2`.
+fn cut_off<'a>(site: &Site<'a>, cluster: &str, daemons: [Host; 2]) -> Fault<'a> {
+    let lab = site.lab;
+    let machine = site.machine(&format!("{cluster}-2"));
+
+    Fault::new(&[("ClusterSplit", cluster)], move || {
         lab.filter(machine, &format!("tcp dport {PROBE_PORT} accept\ndrop"));
         for daemon in &daemons {
             daemon.wait("the partition", |view| view.up().len() == 1);
@@ -170,6 +228,23 @@ fn dead_application<'a>(site: &mut Site<'a>) -> Fault<'a> {
     Fault::new(&alerts, move || {
         drop(application.take());
         daemon.wait("the failed check", |view| view.up().is_empty());
+    })
+}
+
+/// Prometheus gives these daemons its own `service` and `cluster`, and another service stays up.
+fn dead_application_with_target_labels<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let config = "cluster = 'bank'\nnode = { service = 'web', port = 8080, check.http = '/health' }";
+    let web = site.start("labeled-web", config);
+    let api = site.start("labeled-api", "cluster = 'bank'\nnode.service = 'api'");
+
+    let address = SocketAddr::from(([0, 0, 0, 0], 8080));
+    let mut application =
+        Some(site.lab.within(site.machine("labeled-web"), || Server::at(address, |_| Reply::ok(""))));
+
+    Fault::new(&[("ClusterServiceDown", "europe")], move || {
+        drop(application.take());
+        web.wait("the failed check", |view| view.up().is_empty());
+        api.wait("the other service", |view| view.up().len() == 1);
     })
 }
 
@@ -347,12 +422,18 @@ impl<'a> Site<'a> {
 
     /// Starts the daemons `CLUSTER-1` and `CLUSTER-2`, and waits until they have met. The first is the seed.
     fn start_pair(&mut self, cluster: &str) -> [Host; 2] {
+        self.start_pair_with(cluster, "", 2)
+    }
+
+    /// Starts a pair that has these additional topologies, and waits until it sees this many members.
+    fn start_pair_with(&mut self, cluster: &str, topologies: &str, members: usize) -> [Host; 2] {
         let seed = self.lab.address(self.daemons.len() + 1);
         let config = format!("cluster = {cluster:?}\n{SECRET}\nseeds = [\"{seed}\"]\nnode.service = \"web\"");
+        let config = format!("{config}\n{topologies}");
 
         let daemons = [1, 2].map(|number| self.start(&format!("{cluster}-{number}"), &config));
         for daemon in &daemons {
-            daemon.wait("both members", |view| view.up().len() == 2);
+            daemon.wait("all members", |view| view.up().len() == members);
         }
         daemons
     }
@@ -378,7 +459,12 @@ impl<'a> Site<'a> {
     fn scrape_config(&self) -> String {
         let target = |name: &String| {
             let address = format!("{}:{PROBE_PORT}", self.address(name));
-            json!({ "targets": [address], "labels": { "instance": name } })
+            let labels = if name.starts_with("labeled") {
+                json!({ "instance": name, "service": "metrics", "cluster": "europe" })
+            } else {
+                json!({ "instance": name })
+            };
+            json!({ "targets": [address], "labels": labels })
         };
         let targets: Value = self.daemons.iter().map(target).collect();
 

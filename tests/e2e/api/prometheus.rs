@@ -19,7 +19,7 @@ use crate::harness::{
     lan::Lan,
 };
 
-fn deploy(path: &str) -> PathBuf {
+pub(super) fn deploy(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
 }
 
