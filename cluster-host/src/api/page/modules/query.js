@@ -18,6 +18,8 @@ import { STATES } from './cluster.js';
  */
 const TERM = /(?:"[^"]*"?|(?<=^|[\s=-])'[^']*'?|\S)+/g;
 const QUOTED = /"([^"]*)"?|(?<=^|=)'([^']*)'?/g;
+/** A character that continues a key or a value, so that `zone=eu` finds neither `subzone=eu` nor `zone=eu-1`. */
+const NAME_CHAR = '[\\p{L}\\p{N}._-]';
 
 /**
  * Returns a filter's terms, all of which must match.
@@ -46,16 +48,31 @@ function parseTerm(source) {
 
 	const word = source.replace(QUOTED, '$1$2');
 	if (!word) return undefined;
-	if (/^[^=]+=$/.test(source)) return ({ pairs }) => pairs.some((pair) => pair.startsWith(word));
-	if (word.includes('=')) return ({ pairs }) => pairs.includes(word);
+	if (word.includes('=')) return pairTerm(word, /^[^=]+=$/.test(source));
 	// Otherwise "up" would also find "backup", and a member that is down but has a connection that is up.
 	if (STATES.includes(word)) return ({ state }) => state === word;
 	if (!/^(["']).*\1$/.test(source)) return ({ text }) => text.includes(word);
 
-	const escaped = word.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&');
-	const wholeWords = new RegExp(`(?<![\\p{L}\\p{N}])${escaped}(?![\\p{L}\\p{N}])`, 'u');
+	const wholeWords = new RegExp(`(?<![\\p{L}\\p{N}])${escaped(word)}(?![\\p{L}\\p{N}])`, 'u');
 	return ({ text }) => wholeWords.test(text);
 }
+
+/**
+ * Returns a term for `key=value`, which is either a whole pair or stands inside a value, as in a list of tags.
+ * @param {string} word
+ * @param {boolean} takesAnyValue
+ * @returns {Term}
+ */
+function pairTerm(word, takesAnyValue) {
+	const inValue = new RegExp(`(?<!${NAME_CHAR})${escaped(word)}${takesAnyValue ? '' : `(?!${NAME_CHAR})`}`, 'u');
+	return ({ pairs }) => pairs.some((pair) => {
+		const isWhole = takesAnyValue ? pair.startsWith(word) : pair === word;
+		return isWhole || inValue.test(pair.slice(pair.indexOf('=') + 1));
+	});
+}
+
+/** @param {string} text */
+const escaped = (text) => text.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&');
 
 /**
  * @param {Term | undefined} term
