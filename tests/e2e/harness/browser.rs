@@ -40,6 +40,7 @@ pub(crate) mod key {
     pub(crate) const RIGHT: &str = "\u{e014}";
     pub(crate) const DOWN: &str = "\u{e015}";
     pub(crate) const TAB: &str = "\u{e004}";
+    pub(crate) const SHIFT: &str = "\u{e008}";
 }
 
 /// A browser with one window. It ends when this value is dropped.
@@ -138,6 +139,14 @@ impl Browser {
             [json!({ "type": "keyDown", "value": key }), json!({ "type": "keyUp", "value": key })]
         });
         let pressed: Vec<Value> = pressed.collect();
+        self.command("actions", &json!({ "actions": [{ "type": "key", "id": "keys", "actions": pressed }] }));
+    }
+
+    /// Presses a key while holding another one down.
+    #[track_caller]
+    pub(crate) fn press_with(&self, modifier: &str, key: &str) {
+        let steps = [("keyDown", modifier), ("keyDown", key), ("keyUp", key), ("keyUp", modifier)];
+        let pressed = steps.map(|(step, key)| json!({ "type": step, "value": key }));
         self.command("actions", &json!({ "actions": [{ "type": "key", "id": "keys", "actions": pressed }] }));
     }
 

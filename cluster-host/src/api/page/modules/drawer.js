@@ -2,7 +2,7 @@
 
 import { request } from './api.js';
 import { cluster } from './cluster.js';
-import { id, make, setText } from './dom.js';
+import { id, make, on, setText } from './dom.js';
 import { explanation } from './explanation.js';
 import { refresher } from './refresher.js';
 
@@ -59,6 +59,14 @@ export function select(name, from) {
 	id('drawer-body').scrollTop = 0;
 	refreshExplanation.soon(0);
 }
+
+// The rest of the page stays usable, but whatever the details cover passes the focus on to them.
+on(document, 'focusin', ({ target, relatedTarget }) => {
+	const element = /** @type {HTMLElement} */ (target);
+	if (selected === undefined || element.closest('#drawer, #banner, dialog')) return;
+	if (element.getBoundingClientRect().left < id('drawer').offsetLeft) return;
+	id(relatedTarget === id('drawer-close') ? 'drawer-body' : 'drawer-close').focus();
+});
 
 export const refreshExplanation = refresher(loadExplanation);
 
