@@ -102,6 +102,7 @@ const FILES: &[File] = &[
     script!("modules/freshness.js"),
     script!("modules/health.js"),
     script!("modules/map.js"),
+    script!("modules/missing.js"),
     script!("modules/plugins.js"),
     script!("modules/query.js"),
     script!("modules/refresh.js"),

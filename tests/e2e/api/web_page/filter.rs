@@ -3,21 +3,31 @@
 use serde_json::{Value, json};
 
 use super::NodeList;
-use crate::harness::lab;
+use crate::harness::{browser::key, lab};
 
 /// Groups of members: their name, their number, their attributes, and whether they're ready.
 fn groups() -> [(&'static str, usize, Value, bool); 5] {
     [
         ("web", 41, json!({ "zone": "eu-1" }), true),
-        ("api", 123, json!({ "zone": "eu-10", "rack": "row 4" }), true),
-        ("db", 300, json!({ "zone": "us-1", "subzone": "eu-1", "rack": "row 40" }), true),
+        (
+            "api",
+            123,
+            json!({ "zone": "eu-10", "rack": "row 4", "tags": "traefik.enable=true,env=prod" }),
+            true,
+        ),
+        (
+            "db",
+            300,
+            json!({ "zone": "us-1", "subzone": "eu-1", "rack": "row 40", "tags": "env=production,zone=eu-12" }),
+            true,
+        ),
         ("backup", 30, json!({ "zone": "" }), false),
         ("cron", 6, json!({ "note": "doesn't sleep (c++)" }), true),
     ]
 }
 
 /// Filters, and the groups that they show.
-const CASES: [(&str, &str); 23] = [
+const CASES: [(&str, &str); 28] = [
     ("zone=eu-1", "web"),
     ("ZONE=EU-1", "web"),
     ("zone=eu", ""),
@@ -33,6 +43,11 @@ const CASES: [(&str, &str); 23] = [
     (r#""row 4""#, "api"),
     (r#"-"row 4" row"#, "db"),
     (r#""row 4"#, "api db"),
+    ("traefik.enable=true", "api"),
+    (r#""env=prod""#, "api"),
+    ("env=", "api db"),
+    ("env!=prod", "backup cron db web"),
+    ("rack=row", ""),
     ("eu-1", "api db web"),
     (r#""eu-1""#, "db web"),
     ("up", "api cron db web"),
@@ -69,5 +84,13 @@ fn long_the_filter_compares_whole_pairs_and_understands_quotes_and_negation() {
             let count: usize = counts.map(|(_, count, ..)| count).sum();
             assert_eq!(shown, json!([expected, count]), "{filter}");
         }
+
+        browser.click("#filter");
+        browser.press(key::ESCAPE);
+        browser.wait("document.getElementById('members-count').textContent === '500'");
+        browser.press("db@h299");
+        browser.wait("document.getElementById('members-count').textContent === '1 of 500'");
+        browser.wait("document.getElementById('map').innerText.includes('db@h299')");
+        browser.save_screenshot("filter-one");
     });
 }

@@ -2,9 +2,9 @@
 
 import { reasonOf, stateOf } from './cluster.js';
 import { make } from './dom.js';
+import { missingText } from './missing.js';
 import { LIST_MAX } from './text.js';
 import { clock, moment, ticking } from './time.js';
-import { missingText } from './topologies.js';
 
 /** @param {[string, import('./dom.js').Child][]} list */
 const pairs = (list) => make('dl.pairs', 0, ...list.filter(([, value]) => value !== undefined && value !== null && value !== '')
@@ -18,6 +18,13 @@ export function stateText(member) {
 	const state = stateOf(member);
 	return state === 'unconfirmed' ? [state] : [state, ' ', ticking(member.since, 'for')];
 }
+
+/**
+ * Returns all attributes. Their values are elements, so that `pairs` keeps the empty ones too.
+ * @param {Api.Member} member
+ * @returns {[string, HTMLElement][]}
+ */
+const attributesOf = (member) => Object.entries(member.attributes).map(([key, value]) => [key, make('span', 0, value)]);
 
 /** Meaning of each result of the failure detector. */
 const LIVENESS = {
@@ -45,7 +52,7 @@ export function explanation({ member, reported_by: reports, connections, ...dete
 		const [state, ...duration] = stateText(member);
 		parts.push(make('p.lead', 0, make('i.mark', { 'data-state': stateOf(member) }), make('b', 0, state), ...duration, member.self ? ' · this node' : ''));
 		parts.push(pairs([['reason', reasonOf(member)], ['addresses', member.addresses.join(' ')], ['incarnation', member.incarnation === null ? '' : String(member.incarnation)],
-			...Object.entries(member.attributes).slice(0, LIST_MAX)]));
+			...attributesOf(member)]));
 	} else {
 		parts.push(make('p', 0, 'This node is not a member.'));
 	}

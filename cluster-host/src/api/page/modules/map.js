@@ -4,7 +4,7 @@ import { cluster, members, reasonOf, serviceOf, stateOf } from './cluster.js';
 import { all, closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
 import { onSelect, openDrawer, origin, select, selected } from './drawer.js';
 import { stateText } from './explanation.js';
-import { isShown } from './filter.js';
+import { isFiltered, isShown } from './filter.js';
 import { dirty } from './frame.js';
 import { healthMark, showHealth } from './health.js';
 import { serviceState, services } from './services.js';
@@ -62,6 +62,7 @@ export function renderMap() {
 			if (is) groups.get(name).push(member);
 		}
 	}
+	setText(id('members-count'), isFiltered() ? `${num(matching)} of ${num(members.size)}` : num(members.size));
 	const empty = id('empty');
 	empty.hidden = matching > 0;
 	setText(empty, !cluster.epoch ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
@@ -69,7 +70,7 @@ export function renderMap() {
 	for (const name of [...groups.keys()].sort(collator.compare).reverse()) {
 		const section = sections.get(name) ?? addSection(name);
 		section.total = totals.get(name) ?? 0;
-		fillSection(section, groups.get(name));
+		fillSection(section, groups.get(name), matching);
 		if (section.element.nextSibling !== place || !section.element.isConnected) map.insertBefore(section.element, place);
 		place = section.element;
 	}
@@ -102,8 +103,9 @@ function addSection(key) {
 /**
  * @param {Section} section
  * @param {Api.Member[]} list
+ * @param {number} matching Number of members that match the filter, in all sections.
  */
-function fillSection(section, list) {
+function fillSection(section, list, matching) {
 	list.sort((a, b) => collator.compare(a.name, b.name));
 	section.shown = list.length;
 	section.isSelf = list.every((member) => member.self);
@@ -115,7 +117,7 @@ function fillSection(section, list) {
 	const left = section.shown - list.length;
 	section.more.hidden = left === 0;
 	setText(section.more, `… and ${num(left)} more. Members that are not up come first. The table shows all members.`);
-	setAttribute(section.box, 'data-size', members.size <= CARDS_MAX ? 'cards' : members.size <= CHIPS_MAX || section.total <= CARDS_MAX ? 'chips' : 'dots');
+	setAttribute(section.box, 'data-size', matching <= CARDS_MAX ? 'cards' : matching <= CHIPS_MAX || section.shown <= CARDS_MAX ? 'chips' : 'dots');
 	section.shorten = shortener(list);
 	let longest = 4;
 	const names = new Set(list.map(({ name }) => name));

@@ -1,10 +1,11 @@
 // The headline, and the number of members in each state.
 
-import { HEALTHY, STATES, cluster, members, stateOf } from './cluster.js';
+import { HEALTHY, STATES, cluster, members, reasonOf, stateOf } from './cluster.js';
 import { id, make, on, setAttribute, setText } from './dom.js';
 import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
 import { freshness, isLive } from './freshness.js';
+import { missingCount, missingGroups } from './missing.js';
 import { count, few, num } from './text.js';
 import { clockOrMoment } from './time.js';
 
@@ -35,7 +36,7 @@ export function renderSummary(lostServices) {
 	for (const member of members.values()) {
 		const state = stateOf(member);
 		number[state] = (number[state] ?? 0) + 1;
-		if (member.state !== 'up') notUp.push(member.name);
+		if (member.state !== 'up') notUp.push(member);
 		if (member.self) self = member;
 	}
 	for (const [state, { chip, number: label }] of chips) {
@@ -43,15 +44,25 @@ export function renderSummary(lostServices) {
 		setText(label, num(number[state]));
 		setAttribute(chip, 'aria-label', `${count(number[state], 'member')} ${state}`);
 	}
-	setText(id('members-count'), num(members.size));
-	const [status, text] = isLive() ? summaryOf(notUp, lostServices) : notLiveSummary();
+	notUp.sort(byUrgency);
+	const [status, text] = isLive() ? summaryOf(notUp.map(({ name }) => name), lostServices) : notLiveSummary();
 	if (isLive()) lastLiveText = text;
 	setAttribute(id('badge'), 'data-status', status);
 	setText(id('verdict'), text);
-	setText(id('causes'), isLive() ? causes() : '');
+	setText(id('causes'), isLive() ? causes(notUp[0]) : '');
 	const symbol = { waiting: '…', healthy: '✓', lost: '?' }[status] ?? '!';
 	document.title = `${symbol} ${text}`.slice(0, 120);
 	renderFacts(self);
+}
+
+/**
+ * Puts the members that are down first, beginning with the latest failure.
+ * @param {Api.Member} a
+ * @param {Api.Member} b
+ */
+function byUrgency(a, b) {
+	if (a.state === 'down' && b.state === 'down') return Date.parse(b.since) - Date.parse(a.since);
+	return Number(b.state === 'down') - Number(a.state === 'down');
 }
 
 /** @returns {[status: string, text: string]} */
@@ -72,7 +83,7 @@ function notLiveSummary() {
 function summaryOf(notUp, lostServices) {
 	const unhealthy = unhealthyTopologies();
 	/** @param {Api.Topology} topology */
-	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
+	const missingOf = (topology) => missingGroups(topology).filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
 	const withMissing = cluster.topologies.filter((topology) => missingOf(topology).length > 0);
 	const problems = cluster.isIsolated ? ['Isolated: no other member answers, so this machine may be cut off'] : [];
 	if (lostServices.length) problems.push(`no instance of ${few(lostServices, 3)} is up`);
@@ -82,8 +93,7 @@ function summaryOf(notUp, lostServices) {
 		problems.push(`topology ${unhealthy[0].name} is ${unhealthy[0].health}${others}`);
 	}
 	if (withMissing.length) {
-		const missing = withMissing.reduce((sum, topology) => sum + missingOf(topology).length, 0);
-		problems.push(`${count(missing, 'member')} no longer reported by ${few(withMissing.map(({ name }) => name), 2)}`);
+		problems.push(`${missingCount(withMissing.flatMap(missingOf))} no longer reported by ${few(withMissing.map(({ name }) => name), 2)}`);
 	}
 	const unwatched = [...new Set(cluster.topologies.flatMap((topology) => topology.unwatched ?? []))];
 	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
@@ -106,10 +116,15 @@ function summaryOf(notUp, lostServices) {
 
 const unhealthyTopologies = () => cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
 
-/** Returns a line for each failing topology, since its panel may be far below. */
-function causes() {
-	const lines = unhealthyTopologies().slice(0, CAUSES_MAX).map(({ name, health, reason }) => {
-		const [cause] = (reason ?? health).split('\n');
+/**
+ * Returns a line for the most urgent member if it's down, and one for each failing topology, since they may be far below.
+ * @param {Api.Member | undefined} member
+ */
+function causes(member) {
+	const reasons = unhealthyTopologies().slice(0, CAUSES_MAX).map(({ name, health, reason }) => [name, reason ?? health]);
+	if (member?.state === 'down') reasons.unshift([member.name, reasonOf(member) || member.state]);
+	const lines = reasons.map(([name, reason]) => {
+		const [cause] = reason.split('\n');
 		return `${name}: ${cause.length > CAUSE_CHARS_MAX ? `${cause.slice(0, CAUSE_CHARS_MAX)} …` : cause}`;
 	});
 	return lines.join('\n');

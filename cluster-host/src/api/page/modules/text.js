@@ -19,6 +19,7 @@ export const count = (number, noun) => `${num(number)} ${noun}${number === 1 ? '
 /**
  * @param {string[]} names
  * @param {number} most
+ * @param {number} total How many there are, if `names` doesn't have all of them.
  */
-export const few = (names, most) =>
-	names.slice(0, most).join(', ') + (names.length > most ? ` and ${num(names.length - most)} more` : '');
+export const few = (names, most, total = names.length) =>
+	names.slice(0, most).join(', ') + (total > most ? ` and ${num(total - most)} more` : '');

@@ -3,6 +3,7 @@
 import { HEALTHY, cluster } from './cluster.js';
 import { id, make, setAttribute, setText } from './dom.js';
 import { healthMark, showHealth } from './health.js';
+import { groupText, missingGroups } from './missing.js';
 import { LIST_MAX, count, few, fileName, num } from './text.js';
 import { ticking } from './time.js';
 
@@ -69,7 +70,7 @@ function fillCard(part, topology) {
 	part.reason.hidden = !topology.reason;
 	setText(part.help, topology.help ?? '');
 	part.more.hidden = !topology.help;
-	part.missing.replaceChildren(...topology.missing.slice(0, LIST_MAX).map((node) => make('span', 0, `${node.name}: `, ...missingText(node), ' ')));
+	part.missing.replaceChildren(...missingGroups(topology).map((group) => make('span', 0, ...groupText(group))));
 	part.missing.hidden = !topology.missing.length;
 	setText(part.unmanaged, `Unmanaged connections: ${few(topology.unmanaged, LIST_MAX)}`);
 	part.unmanaged.hidden = !topology.unmanaged.length;
@@ -80,9 +81,3 @@ function fillCard(part, topology) {
 
 /** @param {Api.Topology} topology */
 export const waysOf = ({ strategy, connector }) => `${strategy} → ${connector === 'none' ? 'no connector' : connector}`;
-
-/**
- * Why a missing node is still a member, and until when.
- * @param {Api.MissingNode} node
- */
-export const missingText = ({ reason, removed_at: at }) => at ? [`${reason}; it is removed `, ticking(at, 'in'), ' unless it is reported again.'] : [`${reason}.`];
