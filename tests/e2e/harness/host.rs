@@ -307,10 +307,11 @@ impl Host {
     pub(crate) fn wait_for<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         let deadline = now() + DEADLINE;
         loop {
+            // The condition may become true only with the end, so look at it last.
+            let ended = self.ended();
             if let Some(found) = find() {
                 return found;
             }
-            let ended = self.ended();
             if ended.is_some() || now() > deadline {
                 let end = ended.map_or_else(
                     || "the daemon is running".to_owned(),
