@@ -29,6 +29,7 @@ mod reason;
 mod report_error;
 mod requests;
 mod secret;
+mod secret_error;
 mod suggestion;
 mod text;
 mod time;
@@ -60,7 +61,8 @@ pub use self::{
     reason::{Reason, ReasonCode},
     report_error::ReportError,
     requests::{Operation, StopReason},
-    secret::{SECRET_BYTES_MAX, Secret, SecretError},
+    secret::Secret,
+    secret_error::{SECRET_BYTES_MAX, SecretError},
     suggestion::{nearest, suggestion},
     text::{NotTextError, decode_lines, decode_text, split_lines},
     time::Now,

@@ -3,7 +3,7 @@
 use std::{
     env, fmt,
     fs::File,
-    io::{self, Read},
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -13,10 +13,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 
 use super::text::decode_text;
-use crate::Reason;
+use crate::{
+    Reason,
+    secret_error::{SECRET_BYTES_MAX, SecretError},
+};
 
-/// The maximum size of a secret, in bytes.
-pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 /// The maximum size of a secret's file, which has room for a CRLF at its end.
 const FILE_BYTES_MAX: u64 = SECRET_BYTES_MAX + 2;
 
@@ -53,51 +54,6 @@ enum Source {
 enum Reading {
     Trimmed,
     Exact,
-}
-
-/// The error returned when a secret can't be read. Add the option's name when you report it.
-///
-/// Neither `Display` nor `Debug` shows the file's path or the variable's name. With a slip such as
-/// `{ env = "${TOKEN}" }`, that text is the secret itself.
-#[derive(thiserror::Error)]
-#[non_exhaustive]
-pub enum SecretError {
-    /// The file cannot be read.
-    #[error("the secret's file cannot be read")]
-    File {
-        /// The file's path. Don't print it.
-        path: PathBuf,
-        /// The underlying error.
-        #[source]
-        source: io::Error,
-    },
-    /// The path is a directory, a pipe or a device.
-    #[error("the secret's file is not a regular file")]
-    NotAFile(PathBuf),
-    /// The environment variable is not set.
-    #[error("the secret's environment variable is not set; give its name, not its value or ${{NAME}}")]
-    Unset(String),
-    /// The value is longer than [`SECRET_BYTES_MAX`] bytes.
-    #[error("the secret in {0} has more than {SECRET_BYTES_MAX} bytes")]
-    TooLarge(String),
-    /// The value is not text.
-    #[error("the secret in {0} is not UTF-8; write random bytes as hex or Base64")]
-    NotUtf8(String),
-    /// The value is empty.
-    #[error("the secret in {0} is empty")]
-    Empty(String),
-    /// The value is written as `${NAME}` or `${NAME:-default}`, which only a config file expands.
-    #[error("the secret is an unexpanded variable; use Secret::env(\"NAME\") instead of \"${{NAME}}\"")]
-    Unexpanded,
-    /// A file or an environment variable holds `${NAME}`, as it does if a template was never rendered.
-    #[error("the secret in {0} is an unexpanded variable such as ${{NAME}}; put the value itself there")]
-    UnexpandedIn(String),
-    /// A secret that machines share has a carriage return inside: see [`Secret::reveal_shared`].
-    #[error(
-        "the secret in {0} has CRLF line ends inside, so it differs from a copy with LF; save it with LF on every \
-         machine, or keep its value by writing {{ exact = {{ file = \"PATH\" }} }}"
-    )]
-    CarriageReturn(String),
 }
 
 impl Secret {
@@ -423,6 +379,13 @@ mod tests {
         assert_eq!(secret.reveal().unwrap(), env::var("CARGO_MANIFEST_DIR").unwrap());
         let unset = parse(r#"{ "env": "NO_SUCH_VARIABLE" }"#).unwrap();
         assert!(matches!(unset.reveal(), Err(SecretError::Unset(_))));
+    }
+
+    /// Otherwise a new node would turn ready without its source, as in an outage.
+    #[test]
+    fn an_unreadable_secret_is_a_denial() {
+        let error = Secret::env("NO_SUCH_VARIABLE").reveal().unwrap_err();
+        assert!(Reason::from_error(&error).is_denied());
     }
 
     /// A `main` that returns the error prints it with `Debug`.
