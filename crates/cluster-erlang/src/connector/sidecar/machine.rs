@@ -133,5 +133,6 @@ fn peer_address(info: &Term) -> Option<SocketAddr> {
     matches!(protocol.as_atom()?, "tcp" | "tls").then_some(SocketAddr::new(ip, number(port)?))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
