@@ -1,6 +1,7 @@
 //! The rules for options that are written in a file: where a relative path starts, and which durations need a unit.
 //!
-//! The JSON schema tells what an option holds, so the same rules cover the daemon's options and a plugin's.
+//! The JSON schema tells what an option holds, so the same rules cover the daemon's options and a plugin's. A path has
+//! the `format` `path`, and a program with its arguments has `command`.
 
 use std::path::{Path, PathBuf};
 
