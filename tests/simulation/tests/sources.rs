@@ -351,6 +351,10 @@ impl World {
             Ending::Complete => {}
             Ending::IncompleteForAnHour if notices_deaths => self.wait(HOUR),
             Ending::IncompleteForAnHour | Ending::IncompleteAndForgotten => {
+                // A node can't be forgotten while the detector still takes it for alive.
+                if self.setup.detects {
+                    self.wait(RECOVERY);
+                }
                 for host in self.running() {
                     self.forget(host);
                 }
