@@ -62,7 +62,8 @@ Examples:
 
 Exit codes:
   0  success
-  1  negative result: the node is unknown, a check failed, a timeout expired, or 'run' may work if tried again
+  1  negative result: the node is unknown, a check failed, a timeout expired,
+     or 'run' has failed for a reason that may pass
   2  the command cannot run: wrong usage, or 'run' or 'reload' with an invalid configuration
   3  the daemon cannot be reached";
 
