@@ -268,7 +268,8 @@ fn sts_is_asked_through_the_proxy_but_the_machines_own_role_is_not() {
                            </Credentials></AssumeRoleResult></AssumeRoleResponse>";
     let metadata = Server::start(answer_as_metadata_service);
     let agent = Server::start(|_| Reply::new(200, role_credentials("ASIACONTAINER")));
-    let aws = Server::start(|_| Reply::new(403, "the request bypassed the proxy"));
+    // Only the proxy can reach this address.
+    let aws = "http://aws.invalid";
     for (source, key) in [("Ec2InstanceMetadata", "ASIAINSTANCE"), ("EcsContainer", "ASIACONTAINER")] {
         let proxy = Server::start(|request| match request.value("Action").as_deref() {
             Some("AssumeRole") => Reply::new(200, ASSUMED),
@@ -282,15 +283,15 @@ fn sts_is_asked_through_the_proxy_but_the_machines_own_role_is_not() {
         fs::write(home.path().join(".aws/config"), profile).unwrap();
         let environment = [
             ("HTTP_PROXY", &*proxy.url()),
-            ("AWS_ENDPOINT_URL_STS", &aws.url()),
+            ("AWS_ENDPOINT_URL_STS", aws),
             ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.url()),
             ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/", agent.url())),
         ];
-        let strategy = StrategyProcess::with_home(home, &config(&aws.url()), &environment);
+        let strategy = StrategyProcess::with_home(home, &config(aws), &environment);
         assert!(strategy.view().is_complete);
 
         let requests = proxy.requests();
-        assert!(requests.iter().all(|request| request.path.starts_with(&aws.url())), "{requests:#?}");
+        assert!(requests.iter().all(|request| request.path.starts_with(aws)), "{requests:#?}");
         assert!(requests[0].headers["authorization"].contains(key), "{requests:#?}");
         assert!(requests[1].headers["authorization"].contains("ASIAASSUMED"), "{requests:#?}");
     }
