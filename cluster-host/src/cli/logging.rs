@@ -136,7 +136,8 @@ fn install(format: LogFormat, level: LogLevel, writer: BoxMakeWriter) -> Result<
     };
     // The DNS decoder warns about odd queries, which anyone can send.
     let filter = level.0.with_target("hickory_proto", LevelFilter::OFF);
-    Registry::default().with(lines.with_filter(filter)).try_init()
+    // A filter on the layer would claim to want every line, so a plugin's hidden lines would use up its limit.
+    Registry::default().with(lines).with(filter).try_init()
 }
 
 /// Whether standard error is connected to systemd's journal. See `$JOURNAL_STREAM` in `systemd.exec(5)`.

@@ -58,6 +58,8 @@ static void abuse_as_strategy(instance *self, long round) {
     const libcluster_host *host = self->host;
     const void *ctx = self->ctx;
     if (is("log")) host->log(ctx, LIBCLUSTER_WARN, huge(round), huge(round));
+    if (is("hidden log") && round <= 2000)
+        host->log(ctx, round < 2000 ? LIBCLUSTER_DEBUG : LIBCLUSTER_ERROR, libcluster_text("c"), libcluster_text("a step"));
     if (is("print")) puts("a line from a library");
     if (is("status")) host->status(ctx, LIBCLUSTER_DEGRADED, huge_reason(round), huge(round));
     if (is("exited")) host->exited(ctx, LIBCLUSTER_FAILED, huge_reason(round));

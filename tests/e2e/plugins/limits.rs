@@ -93,6 +93,11 @@ fn check_all(isolation: &str) {
 }
 
 #[test]
+fn lines_below_the_log_level_do_not_crowd_out_an_error() {
+    check(&build(), "process", "strategy", ("hidden log", "a step"), Duration::ZERO);
+}
+
+#[test]
 fn an_endless_list_is_refused_before_its_commit() {
     let plugins = build();
     for isolation in ["process", "in-process"] {
