@@ -84,6 +84,7 @@ pub struct SeedStatus {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Topology {
     pub(crate) spec: TopologySpec,
     pub(super) nodes: BTreeMap<NodeName, ReportedNode>,

@@ -124,7 +124,7 @@ impl CheckConfig {
                 }
                 Ok(_) => {}
                 Err(_) => {
-                    errors.add(path, "has a name that is not valid; write each header as NAME = \"VALUE\"")
+                    errors.add(path, "has a name that is not valid; write each header as NAME = \"VALUE\"");
                 }
             }
         }

@@ -121,7 +121,7 @@ impl DocumentReader<'_> {
         self.expander.expand(key, Place::Plain).unwrap_or_else(|message| {
             // With a valid name, the rest of the topology can still be checked.
             let stand_in = key.replace(['$', '{', '}'], "");
-            self.document.errors.add(&key_path(path, &stand_in), message);
+            self.document.errors.add(key_path(path, &stand_in), message);
             stand_in
         })
     }

@@ -115,8 +115,7 @@ fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin),
 
     // What passes here has to work in a plugin process too.
     limits.apply().map_err(|error| failure(&error))?;
-    let plugin =
-        loader::load_open_file(Arc::new(copy.into()), &inspected).map_err(|error| failure(&error))?;
+    let plugin = loader::load_open_file(Arc::new(copy), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
     Ok(((plugin, inspected), text))

@@ -165,7 +165,7 @@ impl Call<'_> {
             }
             // That's how a diagnosis ends, with its result as the message.
             Self::Exited { kind: ExitCode::FINISHED, reason } => {
-                reason.truncate(JSON_BYTES_MAX, HELP_BYTES_MAX)
+                reason.truncate(JSON_BYTES_MAX, HELP_BYTES_MAX);
             }
             Self::Availability { reason, .. } | Self::Exited { reason, .. } => {
                 reason.truncate(MESSAGE_BYTES_MAX, HELP_BYTES_MAX);

@@ -43,6 +43,7 @@ pub(super) enum Heading {
 }
 
 /// A complete list.
+#[expect(clippy::large_enum_variant, reason = "it's only ever returned")]
 pub(super) enum Finished {
     /// A report, and the flaws that were taken out of it.
     Report(Report, Flaws),
