@@ -363,7 +363,8 @@ fn help_of_each_command_has_an_example() {
 
         Exit codes:
           0  success
-          1  negative result: the node is unknown, a check failed, or a timeout expired
+          1  negative result: the node is unknown, a check failed, a timeout expired,
+             or 'run' has failed for a reason that may pass
           2  the command cannot run: wrong usage, or 'run' or 'reload' with an invalid configuration
           3  the daemon cannot be reached
     "#]]
