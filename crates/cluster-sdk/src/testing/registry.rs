@@ -23,6 +23,8 @@ const LONG_TTL: Duration = Duration::from_secs(300);
 /// The TTL for the entry that must expire. Some stores only count whole seconds.
 const SHORT_TTL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// In a debug build, each step keeps its own copies of the registry's futures on the stack, and those can be large.
+const STACK_BYTES: usize = 64 << 20;
 /// How long `changed` is awaited at a time.
 const WATCH_TIME: Duration = Duration::from_millis(400);
 /// How often it may return in that time. The test itself only makes a few changes.
@@ -59,10 +61,10 @@ pub fn check_registry<R: Registry>(config: Value) -> Result<()> {
     let (sender, checked) = mpsc::channel();
 
     // The caller may be an async test, whose thread already has a runtime.
-    thread::spawn({
+    thread::Builder::new().stack_size(STACK_BYTES).spawn({
         let calls = calls.clone();
         move || sender.send(check_on_this_thread::<R>(config, &calls))
-    });
+    })?;
     loop {
         match checked.recv_timeout(POLL_INTERVAL) {
             Ok(result) => return result,
