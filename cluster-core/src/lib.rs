@@ -55,11 +55,11 @@ mod undescribed;
 mod unknown;
 
 pub use cluster_types::{
-    Address, Allow, Attributes, Backoff, Changes, Completeness, FAILURE_BYTES_MAX, Flaws, Health, Host,
-    HostError, INACTIVE_ROLES_ATTRIBUTE, LIST_BYTES_MAX, MAINTENANCE_ATTRIBUTE, MEMBERS_MAX_HELP,
-    NODE_BYTES_MAX, NODE_ENTRIES_MAX, NODE_NAME_CHARS_MAX, NameError, NetworkError, Node, NodeError,
-    NodeList, NodeName, NodeRef, Now, PARTS_MAX, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, Report,
-    Rfc3339, Rfc3339Option, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName, View, host_and_port,
+    Address, Allow, Attributes, Backoff, Changes, Completeness, DAEMON_ATTRIBUTE, FAILURE_BYTES_MAX, Flaws,
+    Health, Host, HostError, INACTIVE_ROLES_ATTRIBUTE, LIST_BYTES_MAX, MAINTENANCE_ATTRIBUTE,
+    MEMBERS_MAX_HELP, NODE_BYTES_MAX, NODE_ENTRIES_MAX, NODE_NAME_CHARS_MAX, NameError, NetworkError, Node,
+    NodeError, NodeList, NodeName, NodeRef, Now, PARTS_MAX, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode,
+    Report, Rfc3339, Rfc3339Option, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName, View, host_and_port,
     is_loopback_host, is_missing_value, shorten_record, with_port,
 };
 

@@ -9,8 +9,8 @@ use std::{
 };
 
 use cluster_types::{
-    Attributes, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName, host_and_port,
-    is_loopback_host, names,
+    Attributes, DAEMON_ATTRIBUTE, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName,
+    host_and_port, is_loopback_host, names,
 };
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
@@ -314,6 +314,12 @@ impl Member {
         let service = self.attributes.get(SERVICE_ATTRIBUTE);
         let topologies = if service.is_some() { &[] } else { &*self.topologies };
         service.into_iter().chain(topologies.iter().map(|topology| topology.name.as_str()))
+    }
+
+    /// Returns the node of the daemon that runs this member as one of its services, if one does.
+    #[must_use]
+    pub fn daemon_node(&self) -> Option<NodeName> {
+        self.attributes.get(DAEMON_ATTRIBUTE)?.parse().ok().filter(|daemon| *daemon != self.name)
     }
 
     /// Whether both members have the same attribute `service`, or both have none.

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Node, NodeName, Now, Reason, ReasonCode};
+use cluster_types::{DAEMON_ATTRIBUTE, Node, NodeName, Now, Reason, ReasonCode};
 
 use super::{
     parts::ListedBy,
@@ -37,7 +37,12 @@ impl Topology {
     /// Whether the failure detector has to watch a node of this topology. A learned member has no other sign of life,
     /// so it is watched whatever the configuration says.
     pub(crate) fn watches(&self, name: &NodeName) -> bool {
-        self.spec.uses_failure_detector || self.get(name).is_some_and(|node| node.is_learned)
+        self.spec.uses_failure_detector || self.has_learned(name)
+    }
+
+    /// Whether a node is in this topology because it has answered, and not because the strategy reports it.
+    pub(crate) fn has_learned(&self, name: &NodeName) -> bool {
+        self.get(name).is_some_and(|node| node.is_learned)
     }
 
     /// Handles a result from the failure detector. If another daemon has named the node as a member of this topology,
@@ -53,6 +58,8 @@ impl Topology {
             let is_due = match self.get(name) {
                 None => is_candidate && !node.has_left(),
                 Some(known) if known.is_hearsay => true,
+                // A node that has become a service sends no more heartbeats, and doesn't renew its registry entry.
+                Some(_) if is_candidate && node.entry(DAEMON_ATTRIBUTE).is_some() => true,
                 // The strategy already confirms the node, perhaps with heartbeats from a later incarnation. Learning
                 // the answer would overwrite those.
                 Some(known)

@@ -14,6 +14,8 @@ pub const ROLES_ATTRIBUTE: &str = "roles";
 pub const INACTIVE_ROLES_ATTRIBUTE: &str = "inactive_roles";
 /// Why an operator is holding the node out of service. Its daemon sets this.
 pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
+/// The attribute with which a service names the node of the daemon that runs it.
+pub const DAEMON_ATTRIBUTE: &str = "daemon_node";
 
 /// Attributes of a member, sorted by key.
 ///

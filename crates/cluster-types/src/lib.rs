@@ -39,8 +39,8 @@ pub use self::{
     address::{host_and_port, is_loopback_host, with_port},
     allow::{Allow, NetworkError},
     attributes::{
-        Attributes, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE,
-        TAGS_ATTRIBUTE,
+        Attributes, DAEMON_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE,
+        SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE,
     },
     backoff::Backoff,
     cleaning::{Flaws, shorten_record},

@@ -4,7 +4,11 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// A daemon's version. New fields and messages don't need a new protocol version, because receivers skip them.
+/// The first protocol version whose daemons read the services of others. It's otherwise the same as version 3.
+const SERVICES_PROTOCOL: u32 = 4;
+
+/// A daemon's version. Receivers skip unknown fields and messages, so these only need a new protocol version if the
+/// sender has to know who reads them.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Version {
@@ -23,7 +27,17 @@ impl Version {
     /// Returns the version of this program. The protocols 1 and 2 were never released.
     #[must_use]
     pub fn current() -> Self {
-        Self { protocol_min: 3, protocol_max: 3, program: Some(env!("CARGO_PKG_VERSION").to_owned()) }
+        Self {
+            protocol_min: 3,
+            protocol_max: SERVICES_PROTOCOL,
+            program: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        }
+    }
+
+    /// Whether the daemon sees the services of other daemons.
+    #[must_use]
+    pub fn reads_services(&self) -> bool {
+        self.protocol_max >= SERVICES_PROTOCOL
     }
 
     /// Whether two daemons have a protocol version in common.

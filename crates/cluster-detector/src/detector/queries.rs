@@ -10,7 +10,7 @@ use cluster_core::{NodeName, Suspicion};
 use super::{Detector, namesakes::NameConflict, probing::Probe};
 use crate::{
     datagram::Endpoint,
-    message::{Message, NodeId},
+    message::{Description, Message, NodeId},
     options::Options,
     peer::Peer,
     peers::Peers,
@@ -77,8 +77,13 @@ impl Detector {
     }
 
     /// Returns the names that two running daemons use, as far as this one has heard from both, or has lost its own name.
-    pub fn name_conflicts(&self) -> impl Iterator<Item = &NameConflict> {
+    pub(crate) fn name_conflicts(&self) -> impl Iterator<Item = &NameConflict> {
         self.namesakes.conflicts()
+    }
+
+    /// Returns how the daemon describes its own node.
+    pub(crate) fn description(&self) -> &Description {
+        &self.context.local.description
     }
 
     pub(crate) fn id(&self) -> NodeId {

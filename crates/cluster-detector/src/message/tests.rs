@@ -44,7 +44,7 @@ fn the_largest_messages_fit_in_a_datagram() {
     let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX - 8));
     assert_eq!(node.name().as_str().len() + node.entry_bytes().len(), DESCRIPTION_BYTES_MAX);
     let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready().with_erlang(false);
-    let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX));
+    let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)).with_services_digest(u64::MAX);
     let topologies = Some(vec![TopologyTag(u16::MAX); TAGS_MAX]);
     let description =
         Description { revision, observer: Some(id), topologies, ..Description::new(node, true) };
@@ -95,6 +95,9 @@ fn messages_have_the_bytes_of_the_last_release() {
     let description = Description { revision, observer: Some(id), ..Description::new(node.clone(), true) };
     let topologies = Some(vec![TopologyTag::of("lan")]);
     let tagged = Description { topologies, ..Description::new(node.clone(), false) };
+    let services = vec![Service(node.clone())];
+    let services = Body::Services { digest: Service::version(&node), services };
+    let with_services = Description::new(node.clone().with_services_digest(0xabc), true);
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
     digest.replace(sender.0, frozen.version(), description.version());
@@ -148,6 +151,9 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("members_request", Body::MembersRequest(request)),
         ("members", Body::Members(members)),
         ("members.page", Body::Members(page)),
+        ("description.services", Body::Description(with_services)),
+        ("services_request", Body::ServicesRequest),
+        ("services", services),
     ];
     let message = |body| Message::new(sender, incarnation, revision, body);
     let join = Join { name: "a@h".into(), topologies: vec!["lan".into()], advertised: Some(from.address) };

@@ -100,12 +100,10 @@ impl Controller {
         // Stop here if the node is unknown.
         self.membership.explain(name, now)?;
 
-        let topologies = self.membership.forget(name, now);
-        if !topologies.is_empty()
-            && let Some(detector) = &mut self.detector
-        {
-            detector.protocol.announce_forget(name);
-        }
+        let topologies = match &mut self.detector {
+            Some(detector) => detector.protocol.forget(name, &mut self.membership, now),
+            None => self.membership.forget(name, now),
+        };
 
         // A source that still lists the node keeps it around, and the operator needs to know which.
         let after = self.membership.explain(name, now);

@@ -341,7 +341,7 @@ impl FailureDetector {
             self.protocol.confirm(name, now);
         }
 
-        let is_relayed = self.protocol.detector()?.is_relayed(name, now);
+        let is_relayed = self.protocol.detector()?.is_relayed(self.protocol.daemon_of(name), now);
         let was_silent = self.address_tests.is_silent(name);
         let tested = self.address_tests.handle_outcome(name, outcome, is_relayed);
         if self.address_tests.is_silent(name) != was_silent {
@@ -409,11 +409,19 @@ impl FailureDetector {
     pub(super) fn take_findings(&mut self, now: Instant) -> Vec<Finding> {
         let findings = Vec::from_iter(std::iter::from_fn(|| self.protocol.poll_finding()));
         for finding in &findings {
-            let Finding::Observed(name, observation, _) = finding else { continue };
+            let (name, observation, daemon) = match finding {
+                Finding::Observed(name, observation, _) => (name, observation, name),
+                Finding::Service(name, observation, daemon) => (name, observation, daemon),
+                _ => continue,
+            };
             if let Observation::Alive(_) = observation
-                && let Some(address) = self.protocol.detector().and_then(|detector| detector.address(name))
+                && let Some(address) = self.protocol.detector().and_then(|detector| detector.address(daemon))
             {
                 self.address_tests.handle_answer(name, address);
+            }
+            // Secrets belong to daemons.
+            if name != daemon {
+                continue;
             }
             let has_changed_losses =
                 self.secrets.handle_verdict(name, observation.liveness(), &self.protocol, now);
@@ -470,7 +478,7 @@ impl FailureDetector {
 
         *self.counters.relayed_members.lock() = detector.relayed(now).cloned().collect();
 
-        let conflicts = Vec::from_iter(detector.name_conflicts().map(ToString::to_string));
+        let conflicts = Vec::from_iter(self.protocol.name_conflicts().iter().map(ToString::to_string));
         let logged = self.counters.replace_name_conflicts(conflicts.clone());
         for conflict in conflicts.iter().filter(|conflict| !logged.contains(conflict)) {
             warn!(conflict, help = NAME_CONFLICT_HELP, "node name is used twice");

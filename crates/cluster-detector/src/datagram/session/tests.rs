@@ -306,8 +306,8 @@ fn a_copy_of_an_initiation_receives_the_same_response() {
 
 #[test]
 fn daemons_need_a_common_protocol_version_and_both_name_that_of_the_other() {
-    for (protocol_min, fits) in [(3, true), (4, false)] {
-        let later = Version { protocol_min, protocol_max: 5, program: Some("9.0.0".to_owned()) };
+    for (protocol_min, fits) in [(4, true), (5, false)] {
+        let later = Version { protocol_min, protocol_max: 6, program: Some("9.0.0".to_owned()) };
         let mut pair = Pair::new();
         pair.daemons[1] = Sessions { version: later.clone(), ..sessions("shop", &["s"], 5) };
         assert_eq!(pair.is_connected(), fits);

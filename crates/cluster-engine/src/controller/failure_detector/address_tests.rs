@@ -40,6 +40,8 @@ pub(super) struct AddressTests {
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Paths {
     member: Arc<Member>,
+    /// The node that answers the detector for the member.
+    daemon: NodeName,
     /// The member's IP addresses, each with its application's port.
     addresses: BTreeMap<IpAddr, Option<u16>>,
     /// Whether clients connect to one of exactly these: the member has a port, and no host name.
@@ -66,6 +68,7 @@ enum Progress {
 impl Paths {
     fn new(member: Arc<Member>) -> Self {
         Self {
+            daemon: member.name.clone(),
             member,
             addresses: BTreeMap::new(),
             are_endpoints: false,
@@ -132,6 +135,7 @@ impl AddressTests {
 
         let paths = self.members.entry(member.name.clone()).or_insert_with(|| Paths::new(Arc::clone(member)));
         paths.member = Arc::clone(member);
+        paths.daemon = member.daemon_node().unwrap_or_else(|| member.name.clone());
         if paths.addresses != addresses {
             // Addresses only get marked unreachable once one of them has worked, so an existing mark proves
             // that one has. Starting from `false` could make the next test clear the mark.
@@ -152,8 +156,8 @@ impl AddressTests {
         now: Instant,
     ) -> Vec<(&Member, AddressProblem)> {
         let mut problems = Vec::new();
-        for (name, paths) in self.members.iter().filter(|(name, _)| detector.is_alive(name)) {
-            if let Some(problem) = paths.problem(direct_address(detector, name, now), subnets) {
+        for paths in self.members.values().filter(|paths| detector.is_alive(&paths.daemon)) {
+            if let Some(problem) = paths.problem(direct_address(detector, &paths.daemon, now), subnets) {
                 problems.push((&*paths.member, problem));
             }
         }
@@ -201,9 +205,9 @@ impl AddressTests {
         for (name, paths) in self.members.range_mut(after_last).take(MEMBERS_MAX) {
             self.turn = Some((name.clone(), now + INTERVAL));
 
-            let Some(daemon) = detector.address(name) else { continue };
-            let direct = direct_address(detector, name, now);
-            if !detector.is_alive(name) || !paths.is_due(direct, serves_endpoints) {
+            let Some(daemon) = detector.address(&paths.daemon) else { continue };
+            let direct = direct_address(detector, &paths.daemon, now);
+            if !detector.is_alive(&paths.daemon) || !paths.is_due(direct, serves_endpoints) {
                 continue;
             }
 

@@ -11,13 +11,14 @@ impl FailureDetector {
     /// Adds what the detector knows about a member to its explanation.
     pub(crate) fn explain(&self, explanation: &mut Explanation, now: Instant) {
         if let Some(detector) = self.protocol.detector() {
-            explanation.failure_detector_address = detector.address(&explanation.name);
-            explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
-            explanation.suspicion = detector.suspicion(&explanation.name).cloned();
+            let daemon = self.protocol.daemon_of(&explanation.name).clone();
+            explanation.failure_detector_address = detector.address(&daemon);
+            explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == daemon);
+            explanation.suspicion = detector.suspicion(&daemon).cloned();
 
             if let Some(address) = explanation.failure_detector_address {
                 let sessions = self.protocol.sessions();
-                let version = if detector.is_alive(&explanation.name) {
+                let version = if detector.is_alive(&daemon) {
                     sessions.version(address)
                 } else {
                     // The daemon may share its machine with others, and listen on one of the higher ports.
@@ -37,13 +38,19 @@ impl FailureDetector {
         }
     }
 
-    /// Returns the version of this daemon, and of each one that answers.
+    /// Returns the version of this daemon, and that of the daemon of each member that answers.
     pub(crate) fn versions(&self) -> BTreeMap<NodeName, String> {
         let Some(detector) = self.protocol.detector() else { return BTreeMap::new() };
         let version = |name| self.protocol.sessions().version(detector.address(name)?)?.program.clone();
         let alive = self.protocol.watched().filter(|name| detector.is_alive(name));
         let local = Version::current().program.map(|version| (detector.name().clone(), version));
-        alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
+
+        let mut versions = BTreeMap::from_iter(local);
+        for (daemon, version) in alive.filter_map(|name| Some((name, version(name)?))) {
+            let members = self.protocol.services_of(daemon).chain([daemon]);
+            versions.extend(members.map(|name| (name.clone(), version.clone())));
+        }
+        versions
     }
 
     pub(crate) fn uses_secrets(&self, values: &[String]) -> bool {
