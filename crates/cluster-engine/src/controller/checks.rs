@@ -65,7 +65,7 @@ impl Controller {
     }
 
     fn run_role_checks(&mut self) {
-        let held = self.role_checks.keys().filter(|role| self.ctx.local_node.has_held(role));
+        let held = self.role_checks.keys().filter(|role| self.ctx.local_node.had_role(role));
         self.outputs.push_back(Output::RunRoleChecks(self.role_checks.clone(), held.cloned().collect()));
     }
 }
