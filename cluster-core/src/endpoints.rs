@@ -25,6 +25,7 @@ use crate::{
     member::{Member, dns_label},
     member_map::differences,
     outage::{Outage, OutageKind},
+    port::named_port,
     reach::{LOSS_SPREAD_MAX, Reach, SETTLE_TIME},
     service::{Preference, ServiceQuery},
     snapshot::Snapshot,
@@ -176,12 +177,15 @@ impl<'a> Selected<'a> {
         Self::select(snapshot, instances, &[], now)
     }
 
-    /// Like [`new`](Self::new), with a query's attributes and preference.
+    /// Like [`new`](Self::new), with a query's attributes, named port and preference.
     ///
     /// # Errors
     /// The endpoints are [`Unknown`].
     pub fn for_query(snapshot: &'a Snapshot, query: &ServiceQuery, now: Instant) -> Result<Self, Unknown> {
         let mut selected = Self::select(snapshot, Instances::of(query), &query.attributes, now)?;
+        if let Some(name) = &query.port {
+            selected.endpoints.retain(|(member, _)| named_port(&member.attributes, name).is_some());
+        }
         if let Some(preference) = &query.prefer {
             selected.prefer(snapshot, preference);
         }
@@ -392,10 +396,10 @@ fn conditions(snapshot: &Snapshot) -> impl PartialEq {
     (Vec::from_iter(sources), unjoined, contact, snapshot.is_isolated, is_alone_since_start(snapshot))
 }
 
-/// Whether the daemon has yet to make contact, and no member other than its own node is up.
+/// Whether the daemon has yet to make contact, and no member other than its own nodes is up.
 fn is_alone_since_start(snapshot: &Snapshot) -> bool {
-    let is_local_up = || snapshot.local().is_some_and(|local| local.is_up());
-    snapshot.reach.connected_at.is_none() && snapshot.up_count() == usize::from(is_local_up())
+    snapshot.reach.connected_at.is_none()
+        && snapshot.up_count() == snapshot.locals().filter(|local| local.is_up()).count()
 }
 
 fn is_bare_local(member: &Member) -> bool {

@@ -45,6 +45,7 @@ mod node_update;
 mod observation;
 mod obstacle;
 mod outage;
+mod port;
 mod queue;
 mod reach;
 mod service;
@@ -80,6 +81,7 @@ pub use self::{
     node_update::{NodeUpdate, UpdatedNode},
     observation::{Liveness, Observation},
     obstacle::Obstacle,
+    port::{PORT_NAME_HELP, is_port_name, named_port, named_ports, port_attribute},
     reach::Reach,
     service::{Endpoint, Endpoints, Preference, QueryError, ServiceQuery},
     snapshot::Snapshot,

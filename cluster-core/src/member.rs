@@ -83,6 +83,9 @@ pub struct SavedEvidence {
     /// Whether the sources of the local node don't list it as ready.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unlisted: bool,
+    /// The name by which an operator selects the node, if it's one of the daemon's own services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<Arc<str>>,
     /// Keys of the attributes of the local node that were set or removed at run time.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub runtime_attributes: Arc<[String]>,
@@ -221,10 +224,19 @@ impl Member {
         self.state == MemberState::Up
     }
 
+    /// Whether the daemon runs this node, as its own or as one of its services. Only the daemon itself can tell the latter,
+    /// so the API's members don't show it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.is_self || self.evidence.instance.is_some()
+    }
+
     /// Whether the member is up, and is the local node or has a [certain](ConnectionState::is_certain) connection.
     #[must_use]
     pub fn is_connected(&self) -> bool {
-        self.is_up() && (self.is_self || self.topologies.iter().any(|report| report.connection.is_certain()))
+        self.is_up()
+            && (self.is_local() || self.topologies.iter().any(|report| report.connection.is_certain()))
     }
 
     /// Whether this is another node that is up, and whose connection in a topology is

@@ -34,6 +34,9 @@ pub struct MemberMap {
 /// What the index finds members by. Services and items are in lower case.
 #[derive(Debug, Hash)]
 enum Key<'a> {
+    /// The daemon's own node.
+    Own,
+    /// That node, and the daemon's services.
     Local,
     /// Any state but `up`, which most members are in.
     State(MemberState),
@@ -151,7 +154,12 @@ impl MemberMap {
     }
 
     pub(crate) fn local(&self) -> Option<&Arc<Member>> {
-        self.find(&Key::Local).find(|member| member.is_self)
+        self.find(&Key::Own).find(|member| member.is_self)
+    }
+
+    /// Returns the daemon's own node and its services.
+    pub(crate) fn locals(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.find(&Key::Local).filter(|member| member.is_local())
     }
 
     /// Returns the members with this key, and any others whose keys have the same hash.
@@ -244,7 +252,8 @@ pub(crate) fn differences<'a, V: PartialEq>(
 /// Returns the hashes of the keys that lead to a member, in order.
 fn keys(member: &Member) -> Vec<u64> {
     let mut keys = Vec::from_iter(member.labels().map(Key::Label));
-    keys.extend(member.is_self.then_some(Key::Local));
+    keys.extend(member.is_self.then_some(Key::Own));
+    keys.extend(member.is_local().then_some(Key::Local));
     keys.extend((!member.is_up()).then_some(Key::State(member.state)));
     keys.extend(member.topologies.iter().map(|report| Key::Topology(&report.name)));
     keys.extend(member.services().map(Key::service));

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
+use crate::port::is_port_name;
+
 /// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`.
 ///
 /// Services and tags ignore case.
@@ -22,6 +24,8 @@ pub struct ServiceQuery {
     pub attributes: Vec<(String, String)>,
     /// An attribute that narrows the endpoints to those that have it, unless none does.
     pub prefer: Option<Preference>,
+    /// A named port. Only the endpoints that have it are returned, each with that port in its address.
+    pub port: Option<String>,
 }
 
 /// An attribute of the instances that a client would rather use, such as their zone.
@@ -88,6 +92,12 @@ impl ServiceQuery {
         Self { tag: Some(tag.to_owned()), ..self }
     }
 
+    /// Selects the endpoints that have a named port, such as `metrics`, and returns that port instead of their usual one.
+    #[must_use]
+    pub fn with_port(self, name: &str) -> Self {
+        Self { port: Some(name.to_owned()), ..self }
+    }
+
     /// Selects every instance whose daemon answers, even if it fails its health check or is draining.
     #[must_use]
     pub fn with_peers(self) -> Self {
@@ -113,7 +123,7 @@ impl ServiceQuery {
         Self { prefer: Some(Preference { key: key.to_owned(), value: Some(value.to_owned()) }), ..self }
     }
 
-    /// Creates a query from the HTTP API's parameters: `tag=NAME`, `peers=true`, `attribute=KEY=VALUE`, and `prefer=KEY`
+    /// Creates a query from the HTTP API's parameters: `tag=NAME`, `port=NAME`, `peers=true`, `attribute=KEY=VALUE`, and `prefer=KEY`
     /// or `prefer=KEY=VALUE`.
     ///
     /// # Errors
@@ -122,8 +132,12 @@ impl ServiceQuery {
         let mut query = Self::from(service);
         for (name, value) in parameters {
             let invalid = |fix: &str| QueryError(format!("{name} {value:?} is not valid; write {fix}"));
-            let is_repeated =
-                (name == "tag" && query.tag.is_some()) || (name == "prefer" && query.prefer.is_some());
+            let is_repeated = match name.as_str() {
+                "tag" => query.tag.is_some(),
+                "port" => query.port.is_some(),
+                "prefer" => query.prefer.is_some(),
+                _ => false,
+            };
             if is_repeated {
                 return Err(QueryError(format!("{name} is given twice; keep one")));
             }
@@ -131,6 +145,8 @@ impl ServiceQuery {
             query = match (name.as_str(), value.split_once('=')) {
                 ("tag", _) if is_one_word(value) => query.with_tag(value),
                 ("tag", _) => return Err(invalid("one tag, such as primary")),
+                ("port", _) if is_port_name(value) => query.with_port(value),
+                ("port", _) => return Err(invalid("the name of a port, such as metrics")),
                 ("peers", _) => {
                     Self { peers: value.parse().map_err(|_invalid| invalid("true or false"))?, ..query }
                 }
@@ -141,7 +157,7 @@ impl ServiceQuery {
                 ("prefer", _) => return Err(invalid("one attribute, such as zone or zone=eu-1")),
                 _ => {
                     return Err(QueryError(format!(
-                        "unknown parameter {name:?}; write tag, peers, attribute or prefer"
+                        "unknown parameter {name:?}; write tag, port, peers, attribute or prefer"
                     )));
                 }
             };
@@ -159,6 +175,7 @@ impl ServiceQuery {
     #[must_use]
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let mut parameters = Vec::from_iter(self.tag.clone().map(|tag| ("tag", tag)));
+        parameters.extend(self.port.clone().map(|port| ("port", port)));
         if self.peers {
             parameters.push(("peers", "true".to_owned()));
         }
@@ -177,7 +194,14 @@ fn is_one_word(text: &str) -> bool {
 
 impl From<&str> for ServiceQuery {
     fn from(service: &str) -> Self {
-        Self { service: service.to_owned(), tag: None, peers: false, attributes: Vec::new(), prefer: None }
+        Self {
+            service: service.to_owned(),
+            tag: None,
+            peers: false,
+            attributes: Vec::new(),
+            prefer: None,
+            port: None,
+        }
     }
 }
 
@@ -217,7 +241,7 @@ mod tests {
             ("tag=a,b", "write one tag"),
             ("peers=yes", "write true or false"),
             ("peers=true&tag=a", "remove one"),
-            ("zone=a", "write tag, peers, attribute or prefer"),
+            ("zone=a", "write tag, port, peers, attribute or prefer"),
         ] {
             assert!(parse(text).unwrap_err().to_string().contains(fix), "{text}");
         }

@@ -61,6 +61,11 @@ impl Snapshot {
         self.members.local()
     }
 
+    /// Returns the nodes that the daemon runs: its own and its services, in the order of their names.
+    pub fn locals(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.members.locals()
+    }
+
     /// Returns the members with these names.
     pub(crate) fn named<'a>(&'a self, names: &'a NameSet) -> impl Iterator<Item = &'a Member> {
         names.iter().filter_map(|name| self.members.get(name)).map(AsRef::as_ref)
@@ -109,7 +114,7 @@ impl Snapshot {
 
         // Reaching a peer that doesn't serve proves nothing: two new pods may share the same wrong secret.
         let members = self.members.values().map(AsRef::as_ref);
-        let serving = members.filter(|it| !it.is_self && !self.reach.idle.contains(&it.name));
+        let serving = members.filter(|it| !it.is_local() && !self.reach.idle.contains(&it.name));
         serving.filter(|member| is_peer(member)).collect()
     }
 

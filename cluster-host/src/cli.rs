@@ -23,7 +23,6 @@ mod members;
 mod node;
 mod options;
 mod output;
-mod permissions;
 mod plugins;
 mod ready;
 mod reload;
@@ -47,6 +46,7 @@ use cluster_client::{Address, Client, Error as ClientError, ErrorKind, FilterErr
 use cluster_loader::OwnOutput;
 use cluster_sdk::abi::PluginEntry;
 
+use self::machine::Selection;
 use crate::{
     cli::logging::{LogFormat, LogLevel},
     clock,
@@ -165,8 +165,8 @@ struct ApiArgs {
     /// Address of the daemon [default: see 'cluster-host run --help']
     #[arg(long = "api", value_name = "unix:PATH|URL", env = "CLUSTER_HOST_API", hide_env_values = true)]
     address: Option<Address>,
-    /// The service or daemon to talk to, if the machine has several: api for the unit cluster-host@api
-    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE", conflicts_with = "address")]
+    /// The service that is meant, by the name of its table or file, or a further daemon's --instance
+    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
     /// File with the API token, if the daemon listens on a port
     #[arg(long, value_name = "FILE", env = "CLUSTER_HOST_TOKEN_FILE", hide_env_values = true)]
@@ -192,7 +192,17 @@ impl ApiArgs {
     async fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
         let Self { address, instance, token_file, ca, cert, key } = self.clone();
         let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
-        files.client(address.or(fallback), machine::resolve(instance.as_ref()).await.as_ref())
+        let selection = if address.is_some() {
+            instance.map_or(Selection::Daemon(None), Selection::Service)
+        } else {
+            machine::resolve(instance.as_ref()).await
+        };
+
+        let client = files.client(address.or(fallback), selection.daemon())?;
+        Ok(match selection {
+            Selection::Service(service) => client.with_instance(service),
+            Selection::Daemon(_) => client,
+        })
     }
 }
 

@@ -23,9 +23,9 @@
 //! events = ["node_down"]
 //! ```
 //!
-//! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `services`
-//! picks this daemon's part of it, `file_rules` resolves its paths, `short_form` derives the node's keys,
-//! and `load` builds the typed [`Config`]. Finally, [`validate`] checks the plugins' options,
+//! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `file_rules`
+//! resolves its paths, `short_form` derives the node's keys, and `load` builds the typed [`Config`], to which `services`
+//! adds the machine's services. Finally, [`validate`] checks the plugins' options,
 //! and [`warnings`] finds settings that are allowed but probably not intended.
 
 pub(crate) mod address;
@@ -55,6 +55,7 @@ mod settings;
 mod severity;
 mod short_form;
 mod state;
+mod text;
 mod topology;
 mod validate;
 
@@ -67,13 +68,13 @@ pub(crate) use libcluster_engine::limits::{ROLE_HELP, role_like_tag};
 pub(crate) use self::{
     check::CheckConfig,
     connect::{ConnectConfig, PluginConfig},
-    diagnostic::{ConfigErrors, Diagnostic, LoadedConfig},
+    diagnostic::{ConfigErrors, Diagnostic, LoadedConfig, ServiceError},
     dns::DnsConfig,
     failure_detector::FailureDetectorConfig,
     file_rules::NamedFile,
     hooks::HookConfig,
     lints::warnings,
-    node::NodeConfig,
+    node::{DAEMON_SERVICE, NodeConfig},
     ready::ReadyConfig,
     settings::{ApiConfig, Config},
     severity::{DiagnosticOrigin, Severity},
@@ -83,10 +84,12 @@ pub(crate) use self::{
 };
 pub(crate) use self::{
     inline::inline,
-    load::{check_json, load_pins, load_service, pin_and_validate, read},
+    installation::{instance_of, system_file},
+    load::{check_json, load_file, load_pins, pin_and_validate},
     plugin_ref::{PluginProblem, PluginRef},
-    services::{check_all, file_nodes, instance_of, service_of, system_file},
-    state::{machine_directory, state_home},
+    services::{RunningServices, services_directory},
+    state::{former_state_home, machine_directory, state_home},
+    text::read,
 };
 
 /// The cluster name to use if the configuration doesn't set one.

@@ -3,4 +3,5 @@
 pub(crate) mod atomic_file;
 pub(crate) mod log_queue;
 pub(crate) mod pace;
+pub(crate) mod permissions;
 pub(crate) mod retry;

@@ -29,7 +29,7 @@ use tokio::{
 use tracing::{info, warn};
 
 #[cfg(test)]
-pub(crate) use self::diff::{HookChanges, RESTART_KEYS};
+pub(crate) use self::diff::{NamedChanges, RESTART_KEYS};
 use self::{
     active::ask_plugins,
     diff::{RestartRequired, UNCHANGED},
@@ -40,7 +40,7 @@ pub(crate) use self::{
     diff::ConfigDiff,
 };
 use crate::{
-    config::{self, Config, Diagnostic, NamedFile},
+    config::{self, Config, Diagnostic, NamedFile, address::DerivedAddress, services_directory},
     net::FileId,
     platform,
     resolved::{PluginError, ResolvedConfig},
@@ -50,7 +50,7 @@ use crate::{
 
 /// The unnamed daemon's systemd unit.
 const UNIT: &str = "cluster-host";
-/// How many files in the plugin directories are watched for changes.
+/// How many files in the directories of the services and the plugins are watched for changes.
 const FILES_MAX: usize = 4_096;
 /// How long the files must stay unchanged before they are read, since a file is often written in several
 /// steps.
@@ -69,8 +69,6 @@ pub(crate) struct ConfigReloader {
     pub(crate) config: PathBuf,
     /// The node's name in that file. Only a restart can change it.
     pub(crate) node: Option<NodeName>,
-    /// The table in `[services]` that this daemon runs.
-    service: Option<String>,
     meters: Arc<Counters>,
     pub(crate) active: Arc<ActiveConfig>,
     seen: Mutex<LastSeen>,
@@ -93,7 +91,7 @@ struct LastSeen {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
     files: BTreeMap<PathBuf, FileId>,
-    /// The plugin directories that exist. A new one needs a new watcher, even while it's empty.
+    /// The directories that exist. A new one needs a new watcher, even while it's empty.
     directories: Vec<PathBuf>,
 }
 
@@ -106,6 +104,8 @@ pub(crate) struct Reloaded {
     pub(crate) plugin_files: Vec<String>,
     /// Configuration problems that aren't errors.
     pub(crate) warnings: Vec<String>,
+    /// The errors in services, which have stayed as they were.
+    pub(crate) service_errors: Vec<String>,
     /// For a dry run, the preview of each topology whose strategy changes.
     pub(crate) previews: BTreeMap<TopologyName, Preview>,
 }
@@ -157,6 +157,9 @@ impl From<libcluster_engine::StartError> for ReloadError {
 struct ValidatedConfig {
     resolved: ResolvedConfig,
     warnings: Vec<String>,
+    service_errors: Vec<String>,
+    /// The addresses that were derived for the services.
+    addresses: Vec<DerivedAddress>,
 }
 
 impl ConfigReloader {
@@ -171,7 +174,6 @@ impl ConfigReloader {
         Self {
             config: config.to_owned(),
             node: started.node.as_ref().map(|node| node.name.clone()),
-            service: started.service.clone(),
             meters,
             active,
             seen: Mutex::new(LastSeen { read, restart_keys: None, awaited: Vec::new() }),
@@ -180,9 +182,9 @@ impl ConfigReloader {
         }
     }
 
-    /// Returns the daemon's `--instance`, if its table or its file reveals that.
+    /// Returns the daemon's `--instance`, if its file reveals that.
     pub(crate) fn instance(&self) -> Option<String> {
-        self.service.clone().or_else(|| config::instance_of(&self.config))
+        config::instance_of(&self.config)
     }
 
     /// Returns the name of the daemon's systemd unit.
@@ -195,12 +197,12 @@ impl ConfigReloader {
         self.seen.lock().await.restart_keys.clone()
     }
 
-    /// Returns what a reload would change. An error names this daemon, since others may share its file.
+    /// Returns what a reload would change.
     fn compare(&self, old: &ResolvedConfig, new: &ResolvedConfig) -> Result<ConfigDiff, ReloadError> {
         ConfigDiff::between(old, new).map_err(|keys| ReloadError::RestartRequired { keys, unit: self.unit() })
     }
 
-    /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
+    /// Reloads whenever the config file, a service or a plugin changes. Only returns if watching fails.
     pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
         loop {
             let config = self.config.clone();
@@ -256,13 +258,16 @@ impl ConfigReloader {
         let applied = async {
             let (registry, checked) = self.check(&old_registry, &active.config).await?;
             self.meters.plugins(&registry);
-            let ValidatedConfig { mut resolved, warnings } = checked?;
+            let ValidatedConfig { mut resolved, warnings, service_errors, addresses } = checked?;
             resolved.keep_strategies_of(&active);
             let changes = self.compare(&active, &resolved)?;
             let plugin_files = file_changes(&old_registry, &registry);
 
             self.active.replace(Arc::new(registry), resolved).await?;
-            Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
+            if !addresses.is_empty() {
+                let _logged = spawn_blocking(move || DerivedAddress::save_all(&addresses)).await;
+            }
+            Ok(Reloaded { changes, plugin_files, warnings, service_errors, previews: BTreeMap::new() })
         };
 
         let outcome = applied.await;
@@ -301,7 +306,7 @@ impl ConfigReloader {
     pub(crate) async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
         let (registry, active) = self.active.current().await;
         let (scanned, checked) = self.check(&registry, &active.config).await?;
-        let ValidatedConfig { mut resolved, warnings } = checked?;
+        let ValidatedConfig { mut resolved, warnings, service_errors, .. } = checked?;
 
         resolved.keep_strategies_of(&active);
         let changes = self.compare(&active, &resolved)?;
@@ -309,7 +314,13 @@ impl ConfigReloader {
         let engine = self.active.engine();
         engine.check_change(resolved.desired.clone()).await?;
         let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;
-        Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
+        Ok(Reloaded {
+            changes,
+            plugin_files: file_changes(&registry, &scanned),
+            warnings,
+            service_errors,
+            previews,
+        })
     }
 
     /// Rescans the plugin directory, and checks the configuration against it. The registry is returned even
@@ -338,7 +349,7 @@ fn check(
     active: &Config,
     registry: &mut PluginRegistry,
 ) -> Result<ValidatedConfig, ReloadError> {
-    let loaded = config::load_service(path, active.service.as_deref(), &platform::variable, Some(registry))
+    let mut loaded = config::load_file(path, &active.services, &platform::variable, Some(registry))
         .map_err(ReloadError::Problems)?;
 
     // An edit that can't work is refused, like any other mistake. In a topology that is unchanged, a plugin file must be
@@ -350,8 +361,11 @@ fn check(
 
     let warnings = loaded.plugin_errors.iter().cloned().chain(config::warnings(&loaded));
     let warnings = warnings.map(|warning| warning.to_string()).collect();
+    let service_errors = loaded.service_errors.iter().map(|it| it.error.to_string()).collect();
+
+    loaded.config.keep_daemon_node_of(active);
     let resolved = ResolvedConfig::new(loaded.config, registry)?;
-    Ok(ValidatedConfig { resolved, warnings })
+    Ok(ValidatedConfig { resolved, warnings, service_errors, addresses: loaded.service_addresses })
 }
 
 /// Returns the keys of the topologies that are new, or that name other plugins or options than before.
@@ -365,7 +379,7 @@ fn edited_topologies(old: &Config, new: &Config) -> Vec<String> {
     edited
 }
 
-/// Returns the config file, the plugin directories, and the links in them, whose targets can change on their own.
+/// Returns the config file, the directories of the services and the plugins, and the links in them, whose targets can change on their own.
 fn watched_paths(config: PathBuf, directories: &[PathBuf]) -> Vec<PathBuf> {
     // One directory that we may not read would keep us from watching any.
     let is_readable = |directory: &Path| {
@@ -375,13 +389,19 @@ fn watched_paths(config: PathBuf, directories: &[PathBuf]) -> Vec<PathBuf> {
         link.read_link().is_ok_and(|target| link.with_file_name(target).parent().is_some_and(is_readable))
     };
 
+    let directories = &with_services(&config, directories);
     let mut paths = vec![config];
     paths.extend(directories.iter().filter(|directory| is_readable(directory)).cloned());
     paths.extend(entries(directories).filter(|entry| !entry.is_dir()).filter(has_readable_target));
     paths
 }
 
-/// Returns the paths in the plugin directories.
+/// Returns the services' directory, followed by the plugins'.
+fn with_services(config: &Path, plugin_directories: &[PathBuf]) -> Vec<PathBuf> {
+    [&[services_directory(config)], plugin_directories].concat()
+}
+
+/// Returns the paths in some directories.
 fn entries(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
     let listings = directories.iter().filter_map(|directory| fs::read_dir(directory).ok());
     listings.flatten().filter_map(|entry| Some(entry.ok()?.path())).take(FILES_MAX)
@@ -424,6 +444,9 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
             for warning in &reloaded.warnings {
                 warn!(details = %warning, "configuration warning");
             }
+            for error in &reloaded.service_errors {
+                warn!(details = %error, "configuration error; its service stays as it was");
+            }
             info!("reloaded: {reloaded}");
         }
         Err(ReloadError::Problems(problems)) => {
@@ -440,8 +463,9 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
 }
 
 impl Fingerprint {
-    /// Reads the metadata of the config file and of everything in the plugin directories.
-    pub(crate) fn new(config: &Path, directories: &[PathBuf]) -> Self {
+    /// Reads the metadata of the config file and of everything in the directories of the services and the plugins.
+    pub(crate) fn new(config: &Path, plugin_directories: &[PathBuf]) -> Self {
+        let directories = &with_services(config, plugin_directories);
         let paths = entries(directories).chain([config.to_owned()]);
         Self {
             files: paths.filter_map(|path| FileId::of(&path).map(|id| (path, id))).collect(),
@@ -459,9 +483,9 @@ impl fmt::Display for Reloaded {
                 parts.push(format!("{label} {}", joined(names, ", ")));
             }
         }
-        for (label, names) in self.changes.hooks.lists() {
-            if !names.is_empty() {
-                parts.push(format!("hooks {label}: {}", names.join(", ")));
+        for (kind, changes) in [("services", &self.changes.services), ("hooks", &self.changes.hooks)] {
+            for (label, names) in changes.lists().into_iter().filter(|(_, names)| !names.is_empty()) {
+                parts.push(format!("{kind} {label}: {}", names.join(", ")));
             }
         }
         parts.extend(self.changes.tables.iter().map(|table| format!("changed [{table}]")));

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
 use cluster_loader::{CONNECTOR_DEFAULT, MissingPlugin, PluginRegistry, connectors::stdio};
-use cluster_sdk::{ExportKind, LocalNode};
+use cluster_sdk::ExportKind;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
@@ -138,7 +138,12 @@ impl ResolvedConfig {
             takes_erlang: config.is_parent_erlang.unwrap_or(has_own_connections)
                 || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
-            node: config.node.as_ref().map(|node| desired_node(node, &resolver.surroundings.local)),
+            node: config.own_node().map(desired_node),
+            services: config
+                .services
+                .iter()
+                .map(|(name, node)| (name.as_str().into(), desired_node(node)))
+                .collect(),
             detector: config.failure_detector.as_ref().map(detector_options),
             topologies,
             connectors,
@@ -226,13 +231,13 @@ impl ErlangNode for ParentProcess {
     }
 }
 
-fn desired_node(node: &NodeConfig, local: &LocalNode) -> DesiredNode {
+fn desired_node(node: &NodeConfig) -> DesiredNode {
     let roles = node.roles.iter().map(|(role, check)| (role.clone(), Arc::new(Role(check.clone())) as _));
     DesiredNode {
         name: node.name.clone(),
         addresses: node.addresses.clone(),
         attributes: node.attributes.clone(),
-        interface: local.interface,
+        interface: node.local_node().interface,
         check: ApplicationCheck::of(node).map(|check| Arc::new(check) as _),
         roles: roles.collect(),
     }

@@ -20,7 +20,7 @@ mod error;
 pub(crate) mod fuzz;
 mod health;
 mod history;
-mod hold_file;
+mod hold_files;
 mod journal;
 mod load;
 mod peers;
@@ -35,9 +35,10 @@ pub(crate) use libcluster_engine::Sources;
 
 pub(crate) use self::{
     crashes::{Crashes, is_resync_due, wait_resync_due},
+    directory::default_directory,
     history::History,
-    hold_file::HoldFile,
-    load::RestoredState,
+    hold_files::{HoldFiles, NO_REASON, REASON_BYTES_MAX},
+    load::{Content, RestoredState},
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

@@ -4,6 +4,7 @@ pub(crate) mod counters;
 pub(crate) mod history;
 pub(crate) mod holds;
 mod hooks;
+pub(crate) mod local_nodes;
 mod plugins;
 mod readiness;
 

@@ -54,7 +54,8 @@ const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
     ("dns", &["host"]),
     // A reload starts the hooks that were added.
     ("hooks", &["host", "reload"]),
-    ("state", &["host"]),
+    // A reload moves a hold along with its service's port.
+    ("state", &["host", "reload"]),
 ];
 
 /// Path of a module or an item, such as `["api", "routes"]`. The path of `lib.rs` is empty.

@@ -114,11 +114,12 @@ impl Topology {
         changes
     }
 
-    /// Sets whether the daemon has found its cluster.
-    pub(crate) fn set_seeds(&mut self, status: SeedStatus) {
+    /// Sets whether the daemon has found its cluster. Its `own_services` in this topology are no sign of that.
+    pub(crate) fn set_seeds(&mut self, status: SeedStatus, own_services: usize) {
         // A node that has nobody to wait for is a cluster of one. A watcher can't tell an empty cluster from one whose
         // nodes haven't found it yet.
-        self.has_answered |= self.remote_count() > 0 || (self.local.is_some() && !status.awaits_peer);
+        self.has_answered |=
+            self.remote_count() > own_services || (self.local.is_some() && !status.awaits_peer);
         self.seeds = Some(status);
     }
 

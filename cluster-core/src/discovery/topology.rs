@@ -438,6 +438,10 @@ impl Topology {
         let dead_at = saved.silent.then_some(now.instant);
         self.nodes.insert(name.clone(), ReportedNode { since: saved.since, dead_at, status, ..reported });
         self.unconfirmed.insert(name);
+    }
+
+    /// Records that the saved state had another daemon's node in this topology, which counts as its answer.
+    pub(crate) fn restore_answer(&mut self) {
         self.has_answered = true;
     }
 

@@ -132,10 +132,7 @@ impl Membership {
 
     /// Adds what only the local node's own daemon knows to its member.
     pub(super) fn complete_local_member(&self, member: &mut Member, local: &Node) {
-        member.evidence.runtime_attributes = self.local_state.runtime_attributes.clone();
-        member.evidence.drain = self.local_state.drain.clone();
-        member.evidence.held = self.local_state.is_held;
-        member.evidence.hold_is_stored = self.local_state.is_held;
+        self.local_state.save_with(member);
         member.evidence.failure = self.announced_failure.clone();
         member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
 

@@ -32,7 +32,9 @@ impl Membership {
                     // Stand in for the local node until its connector reports it.
                     this.replace_local(origins::described(member, false), now);
                 }
-                if !member.is_self && !this.is_local(&member.name) {
+                // A service that the daemon no longer runs gets no evidence, and so is removed.
+                let is_former = member.is_local() && !this.own_services.contains_key(&member.name);
+                if !is_former && !this.is_local(&member.name) {
                     this.restore_evidence(member, now);
                 }
             }
@@ -62,6 +64,9 @@ impl Membership {
             let (node, is_heartbeat) = origins::reported(member, &report.name);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
+            if !self.own_services.contains_key(&member.name) {
+                topology.restore_answer();
+            }
             self.holders.add(&member.name, &report.name);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
@@ -84,6 +89,8 @@ impl Membership {
     fn removal_cause(&self, member: &Member) -> Cause {
         let exists = |report: &MemberTopology| self.topologies.contains_key(&report.name);
         match member.topologies.first() {
+            _ if self.own_services.contains_key(&member.name) => Cause::default(),
+            Some(first) if member.is_local() => Cause::reconfigured(&first.name, "the service was removed"),
             Some(first) if !member.topologies.iter().any(exists) => {
                 Cause::reconfigured(&first.name, "its topology is not configured any more")
             }

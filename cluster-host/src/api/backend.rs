@@ -1,6 +1,6 @@
 //! The data that the API serves. Tests replace the running host with a fake.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
 
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
@@ -9,7 +9,7 @@ use cluster_core::{Event, EventLog, Explanation, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
-use libcluster_engine::{EndpointUpdate, UpdateError};
+use libcluster_engine::{EndpointUpdate, HoldName, LocalId, UpdateError};
 
 use super::counters::ApiCounters;
 use crate::{
@@ -81,8 +81,9 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Removes a node from the topologies that no longer report it. Returns `None` if the node is unknown.
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;
 
-    /// Drains the local node, or changes its attributes.
-    fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
+    /// Drains a local node, or changes its attributes.
+    fn update_node(&self, id: LocalId, update: NodeUpdate)
+    -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
     /// Returns the daemon's `--instance`, if its configuration reveals that.
     fn instance(&self) -> Option<String> {
@@ -92,6 +93,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns why the machine is held, if it is.
     fn machine_hold(&self) -> Option<String> {
         None
+    }
+
+    /// Returns all of the machine's holds, each with its file.
+    fn hold_files(&self) -> Vec<(HoldName, PathBuf)> {
+        Vec::new()
     }
 
     /// Holds the machine, or releases it with `None`. If that has taken effect but isn't saved, returns why.
@@ -111,6 +117,14 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// # Errors
     /// Returns the conditions that aren't met.
     fn ready(&self) -> Result<Ready, NotReady>;
+
+    /// Checks whether one of the daemon's services is ready.
+    ///
+    /// # Errors
+    /// Returns the conditions that aren't met.
+    fn service_ready(&self, _service: &NodeName) -> Result<Ready, NotReady> {
+        self.ready()
+    }
 
     /// Returns the host's counters.
     fn counters(&self) -> &Counters;

@@ -124,14 +124,22 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let counts = snapshot.members.census().states();
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count as u64)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
-    let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
-    let is_held = node.as_ref().is_some_and(|node| node.evidence.held || backend.machine_hold().is_some());
-    metrics.single_gauge("cluster_local_node_held", "1 if the local node is held for maintenance.", is_held);
-    let is_up = node.map(|node| ([], node.is_up()));
+    let is_machine_held = backend.machine_hold().is_some();
+    let nodes = || snapshot.locals().map(|node| ([("node", node.name.as_str())], node));
+    metrics.gauge(
+        "cluster_local_node_held",
+        "1 if one of the daemon's nodes is held for maintenance.",
+        nodes().map(|(labels, node)| (labels, node.evidence.held || is_machine_held)),
+    );
     metrics.gauge(
         "cluster_local_node_up",
-        "1 if the local node is up; absent if its name is not known.",
-        is_up,
+        "1 if one of the daemon's nodes is up. There is one sample for its own node, and one for each service.",
+        nodes().map(|(labels, node)| (labels, node.is_up())),
+    );
+    metrics.single_gauge(
+        "cluster_old_daemons",
+        "Daemons that answer, but are too old to see this daemon's services.",
+        float(backend.counters().engine.old_daemons().len() as u64),
     );
     metrics.single_gauge(
         "cluster_isolated",

@@ -1,11 +1,11 @@
 //! Probes and metrics: `/healthz`, `/ready` and `/metrics`.
 //!
-//! The responses contain no node names or addresses, so they need no token and can be exposed to other machines.
+//! The responses name no other daemon's nodes, so they need no token and can be exposed to other machines.
 //!
 //! | path | response |
 //! |---|---|
 //! | `/healthz` | 200 if the controller responds, even before the first node is found |
-//! | `/ready` | 200, or 503 with the reason |
+//! | `/ready` | 200, or 503 with the reason; `?instance=NAME` asks about a service |
 //! | `/metrics` | [`metrics`] in the Prometheus text format |
 
 use std::{io, sync::Arc, time::Duration};
@@ -21,7 +21,7 @@ use super::{
     problem::{Problem, ProblemKind, method_not_allowed},
     response::{TEXT, respond},
 };
-use crate::{clock, net::Listener, shared_call::SharedCall};
+use crate::{clock, net::Listener, shared_call::SharedCall, status::local_nodes};
 
 /// How long a healthy controller may take to respond.
 const CONTROLLER_RESPONSE_MAX: Duration = Duration::from_secs(2);
@@ -69,9 +69,22 @@ async fn healthz(State(probes): State<Probes>) -> Result<Response, Problem> {
     Ok(respond(TEXT, "ok\n"))
 }
 
-async fn ready(State(probes): State<Probes>) -> Result<Response, Problem> {
+async fn ready(State(probes): State<Probes>, uri: Uri) -> Result<Response, Problem> {
     probes.check_controller(CONTROLLER_RESPONSE_MAX).await?;
-    let ready = probes.backend.ready().map_err(|error| Problem::of(ProblemKind::NotReady, error))?;
+    let backend = &probes.backend;
+
+    // Load balancers add parameters of their own, so unknown ones are ignored.
+    let mut parameters = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let ready = match parameters.find(|(key, _)| key == "instance") {
+        Some((_, instance)) => {
+            let (_, snapshot) = backend.log().snapshot();
+            backend.service_ready(
+                &local_nodes::select(&snapshot, &instance, backend.instance().as_deref())?.name,
+            )
+        }
+        None => backend.ready(),
+    };
+    let ready = ready.map_err(|error| Problem::of(ProblemKind::NotReady, error))?;
     Ok(respond(TEXT, format!("{ready}\n")))
 }
 

@@ -11,6 +11,8 @@ use axum::{
 };
 use cluster_core::Unknown;
 
+use crate::status::local_nodes::UnknownInstance;
+
 /// The prefix of every problem's `type`, followed by the name of its [`ProblemKind`].
 const TYPE_PREFIX: &str = "urn:problem-type:cluster-host:";
 
@@ -101,6 +103,12 @@ impl Problem {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
+    }
+}
+
+impl From<UnknownInstance> for Problem {
+    fn from(error: UnknownInstance) -> Self {
+        Self::of(ProblemKind::UnknownNode, error)
     }
 }
 

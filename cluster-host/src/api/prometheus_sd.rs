@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::{MemberFilter, Target};
-use cluster_core::{Member, Snapshot, TopologyName};
+use cluster_core::{Member, Snapshot, TopologyName, is_port_name, named_port};
 
 use super::selection::matching;
 use crate::{net::host_and_port, text::prefixed};
@@ -15,8 +15,15 @@ const PREFIX: &str = "__meta_cluster_";
 #[derive(Debug, Default)]
 pub(super) struct TargetsQuery {
     /// Overrides the port in each target's address.
-    port: Option<u16>,
+    port: Option<Port>,
     pub(super) filter: MemberFilter,
+}
+
+#[derive(Debug)]
+enum Port {
+    Number(u16),
+    /// A named port. Members that don't have it aren't targets.
+    Name(String),
 }
 
 impl TargetsQuery {
@@ -25,9 +32,12 @@ impl TargetsQuery {
         let mut query = Self::default();
         for (name, value) in parameters {
             match name.as_str() {
+                "port" if is_port_name(value) => query.port = Some(Port::Name(value.clone())),
                 "port" => {
-                    let invalid = |_| format!("port {value:?} is not valid; write a number up to 65535");
-                    query.port = Some(value.parse().map_err(invalid)?);
+                    let invalid = |_| {
+                        format!("port {value:?} is not valid; write a port's name, or a number up to 65535")
+                    };
+                    query.port = Some(Port::Number(value.parse().map_err(invalid)?));
                 }
                 _ => query.filter.add(name, value).map_err(|error| error.to_string())?,
             }
@@ -41,10 +51,18 @@ impl TargetsQuery {
         let includes_self = |name| snapshot.topologies.get(name).is_some_and(|status| status.includes_self);
         let has_self = self.filter.topologies.iter().all(includes_self);
         let members = matching(snapshot, &self.filter).into_iter();
-        members.filter(|member| has_self || !member.is_self).map(|member| self.target(member)).collect()
+        members
+            .filter(|member| has_self || !member.is_self)
+            .filter_map(|member| self.target(member))
+            .collect()
     }
 
-    fn target(&self, member: &Member) -> Target {
+    fn target(&self, member: &Member) -> Option<Target> {
+        let port = match &self.port {
+            Some(Port::Name(name)) => Some(named_port(&member.attributes, name)?),
+            Some(Port::Number(port)) => Some(*port),
+            None => None,
+        };
         let address = match member.addresses.first() {
             Some(address) => address.as_str(),
             None => member.name.host(),
@@ -61,7 +79,7 @@ impl TargetsQuery {
         for (key, value) in member.attributes.iter() {
             labels.insert([PREFIX, "attribute_", &label(key)].concat(), value.to_owned());
         }
-        Target::builder().targets(vec![with_port(address, self.port)]).labels(labels).build()
+        Some(Target::builder().targets(vec![with_port(address, port)]).labels(labels).build())
     }
 }
 

@@ -11,9 +11,11 @@ use axum::{
     response::Response,
     routing::{MethodRouter, get, patch, post, put},
 };
-use cluster_client::{Hooks, LastEvents, MemberFilter, Preference, ServiceQuery, Services, Topologies};
-use cluster_core::{Cursor, Instances, NodeName, Scope, Snapshot};
-use libcluster_engine::{UpdateError, current_endpoints};
+use cluster_client::{
+    Hooks, LastEvents, MemberFilter, NodeUpdate, Preference, ServiceQuery, Services, Topologies,
+};
+use cluster_core::{Cursor, Instances, Member, NodeName, Scope, Snapshot};
+use libcluster_engine::{LocalId, UpdateError, current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -33,8 +35,8 @@ use super::{
 use crate::{
     clock,
     reload::ReloadError,
-    state::HoldFile,
-    status::{holds, plugin_list},
+    state::REASON_BYTES_MAX,
+    status::{holds, local_nodes, plugin_list},
     text::joined,
 };
 
@@ -177,7 +179,7 @@ fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Probl
     let members = &Vec::from_iter(matching(snapshot, &in_any_state).into_iter().map(AsRef::as_ref));
     let scope = Scope {
         members,
-        has_answer: members.iter().any(|member| !member.is_self && filter.matches(member)),
+        has_answer: members.iter().any(|member| !member.is_local() && filter.matches(member)),
         is_source: &|name| filter.topologies.is_empty() || filter.topologies.contains(name),
         may_match: &|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()),
     };
@@ -234,7 +236,8 @@ async fn forget(
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let name = node_name(name)?;
-    let is_local = state.backend.node().is_some_and(|local| local == name);
+    let is_local =
+        state.backend.log().snapshot().1.members.get(&name).is_some_and(|member| member.is_local());
     let forgotten = state.backend.forget(name.clone()).await.ok_or_else(|| unknown_node(&name))?;
     if !forgotten.removed_from.is_empty() {
         respond_json(&forgotten)
@@ -250,20 +253,52 @@ async fn forget(
     }
 }
 
+/// Selects one of the daemon's nodes. The default is its own.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct InstanceQuery {
+    instance: Option<String>,
+}
+
+impl InstanceQuery {
+    fn select(&self, backend: &dyn Backend, snapshot: &Snapshot) -> Result<Option<Arc<Member>>, Problem> {
+        let Some(name) = &self.instance else { return Ok(snapshot.local().cloned()) };
+        Ok(Some(Arc::clone(local_nodes::select(snapshot, name, backend.instance().as_deref())?)))
+    }
+}
+
 async fn update_node(
     state: SharedState,
-    _: Parameters<NoParameters>,
+    Parameters(query): Parameters<InstanceQuery>,
     body: Body,
 ) -> Result<Response, Problem> {
-    let update =
+    let update: NodeUpdate =
         read_json(body, r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#).await?;
-    let mut updated = state.backend.update_node(update).await.map_err(update_problem)?;
+    let (_, snapshot) = state.backend.log().snapshot();
+    let node = query.select(&*state.backend, &snapshot)?;
+
+    // That would succeed, and move no traffic at all.
+    let withdraws = update.draining.is_some() || update.hold.is_some();
+    if withdraws && node.as_deref().is_some_and(local_nodes::is_implicit) {
+        let choices = local_nodes::choices(&snapshot, None);
+        let detail = format!("the daemon's own node only answers for its services{choices}");
+        return Err(
+            Problem::of(ProblemKind::LocalNode, detail).with_help("pass --instance NAME, or ?instance=NAME")
+        );
+    }
+
+    let id = node.and_then(|node| node.evidence.instance.clone()).map_or(LocalId::Daemon, LocalId::Service);
+    let mut updated = state.backend.update_node(id, update).await.map_err(update_problem)?;
     updated.member = updated.member.published().into();
     respond_json(&updated)
 }
 
-async fn show_holds(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
-    respond_json(&holds::current(state.backend.machine_hold(), &state.backend.log().snapshot().1))
+async fn show_holds(
+    state: SharedState,
+    Parameters(query): Parameters<InstanceQuery>,
+) -> Result<Response, Problem> {
+    let node = query.select(&*state.backend, &state.backend.log().snapshot().1)?;
+    respond_json(&holds::current(state.backend.machine_hold(), node.as_deref()))
 }
 
 /// Request of `PUT /v1/holds/machine`.
@@ -282,7 +317,7 @@ async fn hold_machine(
 ) -> Result<Response, Problem> {
     let request: HoldRequest = read_json(body, r#"send JSON such as {"reason": "replacing a disk"}"#).await?;
     let reason = request.reason.trim();
-    let limit = HoldFile::REASON_BYTES_MAX;
+    let limit = REASON_BYTES_MAX;
     if reason.is_empty() || reason.len() > limit {
         return Err(bad_request(format!(
             "the reason has {} bytes; give one with 1 to {limit}",
@@ -298,7 +333,8 @@ async fn release_machine(state: SharedState, _: Parameters<NoParameters>) -> Res
 
 async fn set_machine_hold(state: &AppState, reason: Option<String>) -> Result<Response, Problem> {
     let save_error = state.backend.set_machine_hold(reason).await.map_err(update_problem)?;
-    let mut holds = holds::current(state.backend.machine_hold(), &state.backend.log().snapshot().1);
+    let (_, snapshot) = state.backend.log().snapshot();
+    let mut holds = holds::current(state.backend.machine_hold(), snapshot.local().map(AsRef::as_ref));
     holds.save_error = save_error;
     respond_json(&holds)
 }
@@ -320,6 +356,7 @@ async fn read_json<T: DeserializeOwned>(body: Body, help: &'static str) -> Resul
 fn update_problem(error: UpdateError) -> Problem {
     let kind = match error {
         UpdateError::NoNode => ProblemKind::LocalNode,
+        UpdateError::UnknownInstance(_) => ProblemKind::UnknownNode,
         UpdateError::Stopping => ProblemKind::Stopping,
         _ => ProblemKind::BadRequest,
     };

@@ -3,6 +3,7 @@
 //! `status`, `doctor` and the web page all show these checks, so they can't disagree.
 
 use std::{
+    cell::LazyCell,
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -15,7 +16,7 @@ use cluster_core::{
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{
-    AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, SECRET_CHANGE_HELP, UNWATCHED_HELP,
+    AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, SECRET_CHANGE_HELP, UNWATCHED_HELP,
 };
 use semver::Version;
 
@@ -23,7 +24,7 @@ use super::backend::Backend;
 use crate::{
     clock,
     net::Interfaces,
-    status::{PluginUse, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
+    status::{PluginUse, counters::INCOMPLETE_ANSWER_HELP, holds, local_nodes, plugin_list},
     text::{count, few, prefixed},
 };
 
@@ -40,18 +41,12 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     let (_, snapshot) = backend.log().snapshot();
     let mut checks = Checks::default();
 
-    let holds = holds::current(backend.machine_hold(), &snapshot);
-    let local = snapshot.local().map(Arc::as_ref);
-    for warning in holds::warnings(&holds, local, backend.instance().as_deref()) {
-        checks.add(warning);
-    }
-    // Those warnings already explain why the node is neither up nor ready.
-    let is_withdrawn = local.is_some_and(|node| node.reason_code() == Some(ReasonCode::Draining));
+    let machine_hold = backend.machine_hold();
+    checks.add_local_nodes(backend, machine_hold.clone(), &snapshot);
+    // The warnings about a hold or a drain already explain why the node isn't ready.
+    let is_withdrawn = snapshot.local().is_some_and(|node| is_withdrawn(node));
 
-    if let Some(node) = local {
-        if !is_withdrawn {
-            checks.add(check_local_node(node));
-        }
+    if let Some(node) = snapshot.local() {
         let explanation = backend.explain(node.name.clone()).await;
         if let Some(obstacles) = explanation.and_then(|it| it.disconnect_obstacles) {
             checks.add_disconnect(&obstacles);
@@ -67,7 +62,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     for topology in backend.topologies() {
         checks.add_topology(&topology);
     }
-    checks.add_members(&snapshot, holds.machine.is_some());
+    checks.add_members(&snapshot, machine_hold.is_some());
 
     let services = services(&snapshot);
     let has_proxies = demand != Demand::None;
@@ -144,6 +139,30 @@ impl Checks {
         );
     }
 
+    /// Checks the daemon's own node and its services, with their holds and drains.
+    fn add_local_nodes(
+        &mut self,
+        backend: &Arc<dyn Backend>,
+        machine_hold: Option<String>,
+        snapshot: &Snapshot,
+    ) {
+        let mut checks = holds::warnings(&holds::current(machine_hold, None), None, None);
+        let daemon = backend.instance();
+        for node in snapshot.locals() {
+            let own = holds::current(None, Some(node));
+            checks.extend(holds::warnings(&own, Some(node), local_nodes::selector(node, daemon.as_deref())));
+            if !is_withdrawn(node) {
+                checks.push(check_local_node(node));
+            }
+        }
+
+        let hosts = LazyCell::new(|| Interfaces::read().hosts);
+        checks.extend(holds::unused(backend.hold_files(), snapshot, |member| member.is_nearby(&hosts)));
+        for check in checks {
+            self.add(check);
+        }
+    }
+
     fn add_disconnect(&mut self, obstacles: &[Obstacle]) {
         const NAME: &str = "disconnect_after";
 
@@ -199,6 +218,12 @@ impl Checks {
         let conflicts = backend.counters().engine.name_conflicts();
         for conflict in conflicts {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
+        }
+
+        let old_daemons = few(backend.counters().engine.old_daemons());
+        if !old_daemons.is_empty() {
+            let details = format!("too old to see this machine's services: {old_daemons}");
+            self.add(Check::fail("old daemons", details, OLD_DAEMON_HELP));
         }
 
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
@@ -266,7 +291,7 @@ impl Checks {
         }
 
         let mut others = snapshot.members.not_up();
-        others.retain(|member| !member.is_self);
+        others.retain(|member| !member.is_local());
         if is_machine_held {
             // One warning covers all of this machine's services.
             let hosts = Interfaces::read().hosts;
@@ -331,6 +356,11 @@ impl Checks {
             ));
         }
     }
+}
+
+/// Whether a local node is out of rotation because of a hold or a drain.
+fn is_withdrawn(node: &Member) -> bool {
+    node.reason_code() == Some(ReasonCode::Draining)
 }
 
 /// Warns if a new plugin file has no effect, because another version of it comes first.

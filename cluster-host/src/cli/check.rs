@@ -17,7 +17,8 @@ use serde::Serialize;
 
 use super::{Exit, output, plugins::DaemonArgs};
 use crate::{
-    config::{self, Config, Diagnostic},
+    config::{self, Config, Diagnostic, RunningServices},
+    platform,
     text::{count, joined},
 };
 
@@ -106,7 +107,7 @@ fn report(
     format: Format,
     out: &mut dyn Write,
 ) -> Result<ExitCode> {
-    let checked = config::check_all(path, registry);
+    let checked = load(path, registry);
     let (diagnostics, summary) = match &checked {
         Ok((config, warnings)) => (warnings, Some(Summary::of(config))),
         Err(errors) => (errors, None),
@@ -120,11 +121,13 @@ fn report(
         return Ok(Exit::success_if(valid).into());
     }
 
-    let source = (format == Format::Snippets).then(|| config::read(path).unwrap_or_default());
     for diagnostic in diagnostics {
-        let text = match &source {
-            Some(source) => snippet::render(diagnostic, source, output::Colour::detect()) + "\n",
-            None => diagnostic.to_string(),
+        let text = if format == Format::Snippets {
+            // An error about a whole file has no line to show, and that file may not be readable.
+            let source = diagnostic.line.and_then(|_| config::read(&diagnostic.file).ok());
+            snippet::render(diagnostic, &source.unwrap_or_default(), output::Colour::detect()) + "\n"
+        } else {
+            diagnostic.to_string()
         };
         // Standard output has only the result, and warnings aren't part of it.
         if valid {
@@ -137,6 +140,16 @@ fn report(
         writeln!(out, "ok: {summary}")?;
     }
     Ok(Exit::success_if(valid).into())
+}
+
+/// Returns a configuration with its warnings. Unlike the daemon, this also fails for a bad service or plugin.
+fn load(path: &Path, registry: &mut PluginRegistry) -> Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>> {
+    let loaded = config::load_file(path, &RunningServices::new(), &platform::variable, Some(registry))?;
+    let warnings = config::warnings(&loaded);
+
+    let mut errors = loaded.plugin_errors;
+    errors.extend(loaded.service_errors.into_iter().map(|it| it.error));
+    if errors.is_empty() { Ok((loaded.config, warnings)) } else { Err(errors) }
 }
 
 impl<'a> From<&'a Diagnostic> for DiagnosticJson<'a> {
@@ -156,7 +169,7 @@ impl<'a> Summary<'a> {
             strategies: topologies.filter_map(|topology| topology.strategy.as_deref()).collect(),
             connectors: connectors.map(|connector| connector.name.as_str()).collect(),
             hooks: config.on_event.iter().map(|hook| hook.name.as_str()).collect(),
-            services: config.services.iter().map(String::as_str).collect(),
+            services: config.services.keys().map(String::as_str).collect(),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, env};
 use nix::unistd::{Gid, Group, Uid, User};
 use tokio::net::unix::UCred;
 
-use super::permissions::RootGroup;
+use crate::io::permissions::RootGroup;
 use crate::{config::installation::SERVICE_USER, platform, text::joined};
 
 /// A user and its group.

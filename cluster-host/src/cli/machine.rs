@@ -10,22 +10,17 @@ use std::{
 };
 
 use anyhow::bail;
-use cluster_client::{Address, Client, Error as ClientError, ErrorKind, Instance};
-use cluster_core::{Member, SERVICE_ATTRIBUTE};
+use cluster_client::{Address, Client, Error as ClientError, ErrorKind, Instance, MemberFilter};
+use cluster_core::{DAEMON_ATTRIBUTE, Member, SERVICE_ATTRIBUTE};
 use futures_util::future::join_all;
 use nix::unistd::Uid;
 
 pub(super) use self::process::{DaemonProcess, is_same_file};
-use super::{
-    ApiArgs, CommandError,
-    daemon_user::DaemonUser,
-    filter::overview,
-    permissions::{Exposure, RootGroup, check_owner, check_protected},
-    print_error,
-};
+use super::{ApiArgs, CommandError, daemon_user::DaemonUser, filter::overview, print_error};
+use crate::io::permissions::{Exposure, RootGroup, check_owner, check_protected};
 use crate::{
     clock,
-    config::{file_nodes, system_file},
+    config::{DAEMON_SERVICE, system_file},
     text::{joined, prefixed},
 };
 
@@ -48,15 +43,31 @@ pub(super) struct LocalDaemon {
     pub(super) client: Client,
     /// Its node, or `None` if it's a watcher.
     pub(super) node: Result<Option<Arc<Member>>, ClientError>,
-    /// The shared file that has its table.
-    file: Option<PathBuf>,
+}
+
+/// What `--instance` selects.
+pub(super) enum Selection {
+    /// The daemon with this name, or the unnamed one, and its own node.
+    Daemon(Option<Instance>),
+    /// One of the unnamed daemon's services.
+    Service(Instance),
+}
+
+impl Selection {
+    /// Returns the name of the selected daemon's socket.
+    pub(super) fn daemon(&self) -> Option<&Instance> {
+        match self {
+            Self::Daemon(instance) => instance.as_ref(),
+            Self::Service(_) => None,
+        }
+    }
 }
 
 impl Machine {
     /// Asks the daemon at `address`, and those at this user's and the systemd services' default sockets.
     pub(super) fn find(address: Option<Address>, instance: Option<&Instance>) -> io::Result<Self> {
         let runtime = clock::runtime()?;
-        let instance = runtime.block_on(resolve(instance));
+        let instance = runtime.block_on(resolve(instance)).daemon().cloned();
         let selected = address.map_or_else(|| Client::local(instance.as_ref()), Client::new);
         let address = selected.address().clone();
 
@@ -133,7 +144,7 @@ async fn local_member(client: &Client) -> Result<Option<Arc<Member>>, ClientErro
 impl LocalDaemon {
     async fn ask(instance: Option<Instance>, client: Client) -> Self {
         let node = local_member(&client).await;
-        Self { instance, client, node, file: None }
+        Self { instance, client, node }
     }
 
     async fn at_default_socket(instance: Option<Instance>) -> Self {
@@ -143,6 +154,14 @@ impl LocalDaemon {
 
     pub(super) fn member(&self) -> Option<&Member> {
         self.node.as_ref().ok()?.as_deref()
+    }
+
+    /// Returns the members that it runs as its services.
+    pub(super) async fn services(&self) -> Result<Vec<Arc<Member>>, ClientError> {
+        let Some(own) = self.member() else { return Ok(Vec::new()) };
+        let mut filter = MemberFilter::default();
+        filter.attributes.push((DAEMON_ATTRIBUTE.to_owned(), own.name.to_string()));
+        Ok(self.client.members_matching(&filter).await?.members)
     }
 
     /// Returns what `--instance` needs to select this daemon. The unnamed one answers to the name of its service.
@@ -160,17 +179,7 @@ impl LocalDaemon {
         if error.kind != ErrorKind::NotRunning {
             return error.help.clone().unwrap_or_else(|| "see its log".to_owned());
         }
-        let name = self.instance.as_ref();
-        match &self.file {
-            Some(file) if system_file(None) != *file => {
-                format!(
-                    "run 'cluster-host run --config {}{}'",
-                    file.display(),
-                    prefixed(" --instance ", name)
-                )
-            }
-            _ => format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", name)),
-        }
+        format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", self.instance.as_ref()))
     }
 }
 
@@ -185,7 +194,7 @@ impl ApiArgs {
         let mut daemons = if self.selects_one() {
             vec![LocalDaemon::ask(self.instance.clone(), self.client().await?).await]
         } else {
-            all().await
+            with_sockets().await
         };
         if daemons.iter().all(|daemon| daemon.node.is_err()) {
             // One that hangs is a bigger problem than one that isn't running.
@@ -196,39 +205,6 @@ impl ApiArgs {
         }
         Ok(daemons)
     }
-}
-
-/// Returns the daemons that have a socket, followed by those that only have a table in one of their files.
-async fn all() -> Vec<LocalDaemon> {
-    let mut daemons = with_sockets().await;
-    let answers =
-        join_all(daemons.iter().filter(|it| it.node.is_ok()).map(|it| DaemonProcess::ask(&it.client))).await;
-    let mut files = Vec::from_iter(answers.into_iter().filter_map(|daemon| daemon?.config_file));
-    files.sort();
-    files.dedup();
-
-    for file in files {
-        let names = file_nodes(&file).unwrap_or_else(|error| {
-            print_error(&format_args!(
-                "warning: {} may have services without a daemon: {error}",
-                file.display()
-            ));
-            Vec::new()
-        });
-        // In a file without `[services]`, the daemon that has named it runs `[node]`.
-        if names.iter().all(Option::is_none) {
-            continue;
-        }
-        for instance in names.iter().map(|name| name.as_ref()?.parse().ok()) {
-            if !daemons.iter().any(|daemon| daemon.instance == instance) {
-                daemons.push(LocalDaemon::at_default_socket(instance.clone()).await);
-            }
-            for daemon in daemons.iter_mut().filter(|daemon| daemon.instance == instance) {
-                daemon.file = Some(file.clone());
-            }
-        }
-    }
-    daemons
 }
 
 async fn with_sockets() -> Vec<LocalDaemon> {
@@ -257,18 +233,26 @@ fn enabled_with_own_file() -> impl Iterator<Item = Instance> {
     let instances = links.filter_map(|link| {
         link.file_name().to_str()?.strip_prefix("cluster-host@")?.strip_suffix(".service")?.parse().ok()
     });
-    instances.filter(|instance| system_file(Some(instance)) != system_file(None))
+    instances.filter(|instance| system_file(Some(instance)).exists())
 }
 
-/// Returns the instance whose socket reaches a service. That's none if the unnamed daemon runs it.
-pub(super) async fn resolve(name: Option<&Instance>) -> Option<Instance> {
-    let name = name?.clone();
-    if Instance::all().contains(&Some(name.clone())) {
-        return Some(name);
+/// Finds out what `--instance` means on this machine. A running daemon of that name comes first.
+pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
+    let Some(name) = name else { return Selection::Daemon(None) };
+    let named = Selection::Daemon(Some(name.clone()));
+    let is_stopped = |error: ClientError| error.kind == ErrorKind::NotRunning;
+    if Instance::all().contains(&Some(name.clone()))
+        && !Client::local(Some(name)).holds().await.is_err_and(is_stopped)
+    {
+        return named;
     }
 
     let unnamed = LocalDaemon::at_default_socket(None).await;
-    (unnamed.selector() != Some(name.to_string())).then_some(name)
+    if unnamed.selector() == Some(name.to_string()) {
+        return Selection::Daemon(None);
+    }
+    let is_service = unnamed.client.with_instance(name.clone()).holds().await.is_ok();
+    if is_service { Selection::Service(name.clone()) } else { named }
 }
 
 /// Fails if any daemon has returned an error. Each different one is shown once, and the last decides the exit code.
@@ -285,8 +269,14 @@ pub(super) fn fail_with_all(mut errors: Vec<ClientError>) -> Result<(), CommandE
 
 /// Names the daemons that answer, for an error about one that doesn't, or that has no node.
 pub(super) async fn choices() -> Option<String> {
-    let daemons = with_sockets().await;
-    let names = joined(daemons.iter().filter(|it| it.node.is_ok()).filter_map(LocalDaemon::selector), ", ");
+    let mut names = Vec::new();
+    for daemon in with_sockets().await.iter().filter(|it| it.node.is_ok()) {
+        names.extend(daemon.selector().filter(|name| name != DAEMON_SERVICE));
+        if let (None, Ok(unnamed)) = (&daemon.instance, daemon.client.daemon().await) {
+            names.extend(unnamed.instances.into_keys());
+        }
+    }
+    let names = joined(names, ", ");
     (!names.is_empty()).then(|| format!("on this machine, --instance can select: {names}"))
 }
 

@@ -2,11 +2,15 @@
 
 mod unheld;
 
-use std::io::{self, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+    sync::Arc,
+};
 
 use clap::Args;
 use cluster_client::{Client, ErrorKind, Holds, Instance, NodeUpdate, UpdatedNode};
-use cluster_core::{Member, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use cluster_core::{Member, MemberState, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
 
@@ -19,8 +23,8 @@ use super::{
 };
 use crate::{
     config::{ROLE_HELP, role_like_tag},
-    state::HoldFile,
-    status::holds,
+    state::NO_REASON,
+    status::{holds, local_nodes::is_implicit},
     text::prefixed,
 };
 
@@ -47,7 +51,7 @@ pub(super) struct DrainArgs {
 A hold has the effect of a drain, but outlasts restarts and reboots. Without --instance, it covers
 the whole machine, including services that start later. A service only gets traffic while it isn't
 held, its machine isn't held, and it isn't drained. Elixir and Rust nodes can't read the machine's
-hold, so the command names those that still serve.
+hold, so the command names those that still serve, and fails.
 
 Examples:
   cluster-host hold --reason 'replacing a disk'
@@ -55,7 +59,7 @@ Examples:
   cluster-host hold --instance web
   cluster-host hold --instance web --cancel
 
-Exit codes: 0 done, 1 in effect but not saved, 3 a daemon cannot be reached.")]
+Exit codes: 0 done, 1 not saved or something still serves, 3 a daemon cannot be reached.")]
 pub(super) struct HoldArgs {
     /// Why it is held; every daemon shows this
     #[arg(long, value_name = "TEXT")]
@@ -70,11 +74,11 @@ pub(super) struct HoldArgs {
 /// Set or remove the local node's attributes, and print the result
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The changes take precedence over [node] in the configuration. They last until the machine reboots.
+The changes take precedence over the config file. They last until the machine reboots.
 
 Examples:
   cluster-host attributes tags=canary version=1.4
-  cluster-host attributes --remove tags")]
+  cluster-host attributes --instance web --remove tags")]
 pub(super) struct AttributesArgs {
     /// Attributes to set
     #[arg(value_name = "KEY=VALUE", value_parser = pair)]
@@ -84,6 +88,13 @@ pub(super) struct AttributesArgs {
     remove: Vec<String>,
     #[command(flatten)]
     api: ApiArgs,
+}
+
+/// How far a change of a hold has taken effect.
+struct HoldOutcome {
+    is_saved: bool,
+    /// Whether nothing that the hold should cover still serves.
+    covers_all: bool,
 }
 
 pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
@@ -100,18 +111,21 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
 }
 
 pub(super) async fn hold(args: HoldArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let text = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or(HoldFile::NO_REASON);
+    let text = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or(NO_REASON);
     let reason = (!args.cancel).then_some(text);
-    let is_saved = match args.api.instance {
-        Some(_) => hold_service(&args.api, reason, out).await?,
+    let outcome = match args.api.instance {
+        Some(_) => HoldOutcome { is_saved: hold_service(&args.api, reason, out).await?, covers_all: true },
         None => hold_machine(&args.api, reason, out).await?,
     };
 
     // The operator is probably about to reboot.
-    if !is_saved {
+    if !outcome.is_saved {
         print_error(&"a restart may undo this change; fix the cause, and run this command again");
     }
-    Ok(Exit::success_if(is_saved))
+    if !outcome.covers_all {
+        print_error(&"this machine still gets requests; drain the members above, and run this command again");
+    }
+    Ok(Exit::success_if(outcome.is_saved && outcome.covers_all))
 }
 
 /// Holds a service, or releases it if there is no `reason`. Returns whether that is saved.
@@ -134,12 +148,12 @@ async fn hold_service(
     Ok(save_error.is_none())
 }
 
-/// Holds the machine, or releases it if there is no `reason`. Returns whether that is saved.
+/// Holds the machine, or releases it if there is no `reason`.
 async fn hold_machine(
     api: &ApiArgs,
     reason: Option<&str>,
     out: &mut dyn Write,
-) -> Result<bool, CommandError> {
+) -> Result<HoldOutcome, CommandError> {
     let mut running = Vec::new();
     let mut errors = Vec::new();
     for daemon in api.daemons().await? {
@@ -165,15 +179,14 @@ async fn hold_machine(
 
     let mut save_error = None;
     let mut left = Vec::new();
-    for (daemon, result) in running.iter().zip(results) {
+    for result in results {
         match result {
-            Ok((holds, node)) => {
-                let member = node.as_ref().map(|node| &*node.member);
-                if let Some(member) = member {
-                    print_state(out, member)?;
+            Ok(HeldDaemon { nodes, remaining, save_error: error }) => {
+                for node in &nodes {
+                    print_state(out, node)?;
                 }
-                left.extend(remaining(&holds, member, daemon.instance.as_ref()));
-                save_error = save_error.or(holds.save_error);
+                left.extend(remaining);
+                save_error = save_error.or(error);
             }
             Err(error) => errors.push(error),
         }
@@ -185,29 +198,54 @@ async fn hold_machine(
     unheld::print(out, &serving)?;
     warn_if_unsaved(save_error.as_deref());
     fail_with_all(errors)?;
-    Ok(save_error.is_none())
+    Ok(HoldOutcome { is_saved: save_error.is_none(), covers_all: serving.is_empty() })
 }
 
-/// Sends the machine's hold to one daemon. Returns its answer, and its node unless it's a watcher.
+/// One daemon after a change of the machine's hold.
+struct HeldDaemon {
+    /// Its nodes that have an application.
+    nodes: Vec<Arc<Member>>,
+    /// The holds and drains that are still in effect.
+    remaining: Vec<Check>,
+    save_error: Option<String>,
+}
+
+/// Sends the machine's hold to one daemon.
 async fn set_machine_hold(
     daemon: &LocalDaemon,
     reason: Option<&str>,
-) -> Result<(Holds, Option<UpdatedNode>), cluster_client::Error> {
+) -> Result<HeldDaemon, cluster_client::Error> {
     let client = &daemon.client;
     let holds = client.set_machine_hold(reason).await?;
     if reason.is_some() {
         warn_of_restart_risks(client).await;
     }
-    if daemon.member().is_none() {
-        return Ok((holds, None));
+
+    let mut nodes = daemon.services().await?;
+    let mut left = Vec::new();
+    if daemon.member().is_some_and(|member| !is_implicit(member)) {
+        let own = client.update_node(&NodeUpdate::default()).await?;
+        warn_if_unannounced(&own);
+        left = remaining(&holds, Some(&own.member), daemon.instance.as_ref());
+        nodes.insert(0, own.member);
     }
 
-    let node = client.update_node(&NodeUpdate::default()).await?;
-    warn_if_unannounced(&node);
     if reason.is_some() {
-        warn_of_last_instance(client, &node.member).await;
+        let services =
+            BTreeMap::from_iter(nodes.iter().map(|node| (node.attributes.get(SERVICE_ATTRIBUTE), node)));
+        for node in services.into_values() {
+            warn_of_last_instance(client, node).await;
+        }
+    } else {
+        for (instance, name) in client.daemon().await?.instances {
+            let node = nodes.iter().find(|node| node.name == name && node.state == MemberState::Leaving);
+            if let (Some(node), Ok(instance)) = (node, instance.parse::<Instance>()) {
+                let holds = client.clone().with_instance(instance.clone()).holds().await?;
+                left.extend(remaining(&holds, Some(node), Some(&instance)));
+            }
+        }
     }
-    Ok((holds, Some(node)))
+    Ok(HeldDaemon { nodes, remaining: left, save_error: holds.save_error })
 }
 
 fn print_state(out: &mut dyn Write, member: &Member) -> io::Result<()> {
@@ -274,12 +312,12 @@ pub(super) async fn attributes(args: AttributesArgs, out: &mut dyn Write) -> Res
 
 async fn update(api: &ApiArgs, client: &Client, update: &NodeUpdate) -> Result<UpdatedNode, CommandError> {
     let updated = client.update_node(update).await;
-    // The unnamed daemon is a watcher, so the operator has to say which service is meant.
+    // The unnamed daemon has no application of its own, so the operator has to say which service is meant.
     if updated.as_ref().is_err_and(|error| error.status() == Some(409))
         && !api.selects_one()
         && let Some(choices) = choices().await
     {
-        return Err(anyhow::anyhow!("the unnamed daemon has no node; {choices}").into());
+        return Err(anyhow::anyhow!("name the service with --instance; {choices}").into());
     }
 
     let updated = updated?;

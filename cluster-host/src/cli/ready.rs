@@ -15,6 +15,7 @@ By default the daemon is ready when the local node is up and each strategy has r
 
 Examples:
   cluster-host ready
+  cluster-host ready --instance web
   cluster-host ready --api unix:/run/cluster-host.sock && start-my-service")]
 pub(super) struct ReadyArgs {
     #[command(flatten)]
@@ -22,9 +23,9 @@ pub(super) struct ReadyArgs {
 }
 
 pub(super) async fn run(args: ReadyArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let response = args.api.client().await?.get("/ready").await;
+    let response = args.api.client().await?.ready().await;
     let (exit, line) = match response {
-        Ok(response) => (Exit::Success, String::from_utf8_lossy(response.bytes()).trim_end().to_owned()),
+        Ok(line) => (Exit::Success, line),
         Err(error) if error.status() == Some(503) => (Exit::Negative, error.to_string()),
         Err(error) => return Err(error.into()),
     };

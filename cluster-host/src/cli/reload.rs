@@ -15,6 +15,7 @@ use super::{
 const EXAMPLES: &str = "\
 Without --instance, this reloads all of the machine's daemons, and names each one that needs a restart.
 Unchanged topologies keep running. If the configuration has errors, the command prints them and nothing changes.
+An error in a service's table or file only leaves that service as it was, and the exit code is then 1.
 SIGHUP also reloads, and so does a change of the files, unless the configuration has [reload] watch = false.
 
 Examples:
@@ -49,6 +50,7 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
     let daemons = args.api.daemons().await?;
     let has_several = daemons.len() > 1;
     let mut refusals = Vec::new();
+    let mut has_service_errors = false;
 
     for daemon in daemons {
         match daemon.node {
@@ -74,20 +76,25 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
         if has_several && !args.json {
             writeln!(out, "{}:", daemon.label())?;
         }
+        let reload: Reload = response.json()?;
+        has_service_errors |= !reload.service_errors.is_empty();
         if args.json {
             print_response(out, &response)?;
         } else {
-            print(out, &response.json()?)?;
+            print(out, &reload)?;
         }
     }
     fail_with_all(refusals)?;
-    Ok(Exit::Success)
+    Ok(Exit::success_if(!has_service_errors))
 }
 
 /// Prints a line for each changed topology, and for each node that joins or leaves.
 fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for warning in &reload.warnings {
         writeln!(out, "warning: {}", plain(warning))?;
+    }
+    for error in &reload.service_errors {
+        writeln!(out, "error: {}", plain(error))?;
     }
 
     let mut lines = Vec::from_iter(reload.plugin_files.iter().map(|change| plain(change)));
@@ -99,6 +106,9 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
         }
     }
     for (kind, verb) in verbs {
+        for name in reload.services.get(kind).into_iter().flatten() {
+            lines.push(format!("{verb:<11}service {name}"));
+        }
         for name in reload.hooks.get(kind).into_iter().flatten() {
             lines.push(format!("{verb:<11}hook {name}"));
         }

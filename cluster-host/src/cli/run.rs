@@ -5,7 +5,7 @@ mod failure;
 use std::{
     collections::BTreeSet,
     net::IpAddr,
-    path::{Path, PathBuf},
+    path::Path,
     pin::pin,
     process::{self, ExitCode},
     sync::Arc,
@@ -14,8 +14,8 @@ use std::{
 
 use anyhow::Context as _;
 use cluster_client::default_socket;
-use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_loader::PluginRegistry;
+use cluster_sdk::config::key_path;
 use futures_util::FutureExt as _;
 use nix::unistd::Group;
 use tokio::{
@@ -35,18 +35,17 @@ use super::{
 use crate::{
     clock,
     config::{
-        self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig,
-        address::DerivedAddress,
-        installation::{COPY_HELP, Copied, copied},
-        machine_directory, state_home,
+        self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig, RunningServices,
+        address::DerivedAddress, machine_directory, state_home,
     },
     host::{
-        Host, HostBuilder, HostHandle, hold_files::HoldPaths, holds, readiness, systemd::SystemdNotifier,
+        Host, HostBuilder, HostHandle, holds, migration::SidecarPaths, readiness, systemd::SystemdNotifier,
     },
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},
     platform,
     reload::Fingerprint,
+    state::default_directory,
 };
 
 /// How often to look for the machine's address while waiting for one.
@@ -56,6 +55,7 @@ const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long to wait for the previously used interface to get its address, before falling back to another one. This is
 /// well below systemd's 90 s start timeout.
 const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
+const ONE_DAEMON_HELP: &str = "one daemon runs all of [services], so start just one, without --instance";
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until a signal stops it.
@@ -67,7 +67,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         });
     }
 
-    let service = select_config(&mut args);
+    let selected = select_config(&mut args);
     let args = &args;
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
     if let Err(error) = logging::init_daemon(format, args.log_level.clone()) {
@@ -93,7 +93,10 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
                 stdio::start::check(&settings, &mut registry)?;
                 return Ok(Exit::Success);
             }
-            start => prepare(args, service.map_err(Failure::mistake)?, start, registry)?,
+            start => {
+                selected.map_err(Failure::mistake)?;
+                prepare(args, start, registry)?
+            }
         };
         if let Some(read) = read {
             prepared.builder = prepared.builder.files_read(read);
@@ -117,30 +120,20 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     exit.into()
 }
 
-/// Fills in the default config file, and returns the table in `[services]` that the daemon runs.
-fn select_config(args: &mut RunArgs) -> anyhow::Result<Option<String>> {
-    if args.stdio {
-        return Ok(None);
+/// Fills in the default config file.
+fn select_config(args: &mut RunArgs) -> anyhow::Result<()> {
+    if args.stdio || args.config.is_some() {
+        return Ok(());
     }
 
-    let instance = args.instance.as_ref();
-    if let Some(file) = &args.config {
-        return Ok(config::service_of(instance, file));
-    }
-
-    let file = args.config.insert(file_to_run(instance));
+    let file = args.config.insert(file_to_run(args.instance.as_ref()));
+    let tables = if args.instance.is_some() { format!("; {ONE_DAEMON_HELP}") } else { String::new() };
     anyhow::ensure!(
         !matches!(file.try_exists(), Ok(false)),
-        "{} doesn't exist; create it, or name another config file with --config",
+        "{} doesn't exist; create it, or name another config file with --config{tables}",
         file.display()
     );
-    check_local_file(file).map_err(|exposure| unnamed_file_error(file, &exposure))?;
-
-    // The shared file's `[node]` belongs to the unnamed daemon, even if the last table is gone.
-    if *file == config::system_file(None) {
-        return Ok(instance.map(ToString::to_string));
-    }
-    Ok(config::service_of(instance, file))
+    check_local_file(file).map_err(|exposure| unnamed_file_error(file, &exposure))
 }
 
 /// A host that is ready to start, with its sockets already bound.
@@ -154,8 +147,8 @@ struct Prepared {
     has_own_connections: bool,
     /// The node's address, if it was derived from a network interface.
     derived_address: Option<DerivedAddress>,
-    /// The table in `[services]` that the daemon runs.
-    service: Option<String>,
+    /// The same for the services.
+    service_addresses: Vec<DerivedAddress>,
     /// See [`StartMessage::ignore_sigterm`].
     ignores_sigterm: bool,
     /// Present with `--stdio`.
@@ -165,18 +158,20 @@ struct Prepared {
 /// Loads the configuration and binds the sockets. Errors that prevent startup surface here.
 fn prepare(
     args: &RunArgs,
-    service: Option<String>,
     start: Option<StartMessage>,
     mut registry: PluginRegistry,
 ) -> Result<Prepared, Failure> {
     let loaded = match (&start, &args.config) {
         (Some(start), _) => stdio::start::load(&start.settings, &mut registry),
-        (None, Some(file)) => load_with_address(file, service.as_deref(), &mut registry),
+        (None, Some(file)) => load_with_address(file, &mut registry),
         (None, None) => return Err(Failure::mistake(anyhow::anyhow!("--config is required"))),
     };
     let loaded = loaded.map_err(|errors| Failure::of_config(&errors))?;
     for error in &loaded.plugin_errors {
         warn!(details = %error, "configuration error");
+    }
+    for skipped in &loaded.service_errors {
+        warn!(details = %skipped.error, "configuration error; its service is skipped");
     }
     for warning in config::warnings(&loaded) {
         // Only a parent process can judge whether topologies are missing, because it may run some itself.
@@ -184,12 +179,14 @@ fn prepare(
             warn!(details = %warning, "configuration warning");
         }
     }
-    if loaded.config.node.is_none() && !args.stdio {
-        info!(help = "to join as a member, add [node] to the config file", "running as a watcher");
+    if loaded.config.own_node().is_none() && !args.stdio {
+        info!(
+            help = "to join as a member, add [node] or a service to the config file",
+            "running as a watcher"
+        );
     }
     check_instance(args, &loaded).map_err(Failure::mistake)?;
-    let derived_address = loaded.derived_address;
-    let config = loaded.config;
+    let LoadedConfig { config, derived_address, service_addresses, .. } = loaded;
     let api = bind_api(args, &config.api)?;
     let probes = args.probe_listen.as_ref().or(config.api.probe_listen.as_ref());
     let probes = probes.map(Listener::bind_probes).transpose()?;
@@ -201,9 +198,9 @@ fn prepare(
     // With `--stdio`, it's the parent process that remembers the members.
     let state = args.config.as_ref().and_then(|file| {
         let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
-        default_state_directory(&platform::variable, &config.cluster, &node)
+        Some(default_directory(&state_home(&platform::variable)?, &config.cluster, &node))
     });
-    let hold_paths = hold_paths(args, &config);
+    let sidecar_paths = sidecar_paths(args, &config);
     let mut builder = Host::builder(config, registry);
     if let Some(state) = state {
         builder = builder.default_state_directory(&state);
@@ -224,7 +221,7 @@ fn prepare(
             parent_setup = Some(Setup { settings, plugin_directories });
             builder.resume(incarnation, members).update(update).ready(ready.unwrap_or(true))
         }
-        None => builder.sidecar(hold_paths),
+        None => builder.sidecar(sidecar_paths),
     };
     Ok(Prepared {
         builder,
@@ -232,35 +229,25 @@ fn prepare(
         watch,
         has_own_connections,
         derived_address,
-        service,
+        service_addresses,
         ignores_sigterm,
         parent_setup,
     })
 }
 
-/// Detects a config file that was copied for a second service but still describes the first.
+/// Refuses a daemon for one table. It would run all the others too, and so would the daemon of each of them.
 fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
-    if let Some(instance) = &args.instance
-        && let Some(service) = loaded.config.node.as_ref().and_then(|it| it.service.as_ref())
-        && !instance.to_string().starts_with(service)
-    {
-        if copied(loaded) == Some(Copied::Name) {
-            anyhow::bail!(
-                "the instance {instance} would replace the node of the service {service}; {COPY_HELP}"
-            );
+    match &args.instance {
+        Some(name) if loaded.is_written(&key_path("services", &name.to_string())) => {
+            anyhow::bail!("{name} is a table in {}; {ONE_DAEMON_HELP}", loaded.file().display())
         }
-        warn!(%instance, service, help = COPY_HELP, "instance announces a service with another name");
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Waits until the derived address is replaced or, if it's a fallback, until the saved address comes back. Returns
 /// `None` if the address isn't derived.
-async fn address_change(
-    file: Option<&Path>,
-    service: Option<&str>,
-    derived: Option<DerivedAddress>,
-) -> Option<()> {
+async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) -> Option<()> {
     let file = file?;
     let DerivedAddress { address, is_fallback, announces_all, .. } = derived?;
     let old = address.address.addr();
@@ -275,7 +262,7 @@ async fn address_change(
         }
 
         // An unplugged cable must not move the node to a VPN, so a fallback doesn't count.
-        if let Ok(loaded) = config::load_service(file, service, &platform::variable, None)
+        if let Ok(loaded) = Config::load(file, &platform::variable)
             && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
             && new.address.addr() != old
             && (is_fallback || announces_all || !companions.contains(&new))
@@ -288,29 +275,39 @@ async fn address_change(
 
 /// Loads the configuration. At boot the machine may not have an address yet, so this waits for one.
 #[expect(clippy::disallowed_methods, reason = "no runtime has started yet")]
-fn load_with_address(
-    file: &Path,
-    service: Option<&str>,
-    registry: &mut PluginRegistry,
-) -> Result<LoadedConfig, Vec<Diagnostic>> {
+fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let fallback_at = clock::now().instant + INTERFACE_WAIT_MAX;
     let mut has_logged = false;
     loop {
-        let loaded = config::load_service(file, service, &platform::variable, Some(registry));
-        let details = match loaded.as_ref().map(|it| &it.derived_address).map_err(Vec::as_slice) {
-            Err([error]) if error.origin == DiagnosticOrigin::Network => error.to_string(),
-            Ok(Some(derived)) if derived.is_fallback && clock::now().instant < fallback_at => {
-                format!(
-                    "the address of the last start is gone; unless it returns, {} is used",
-                    derived.address
-                )
-            }
-            _ => return loaded,
+        let loaded = config::load_file(file, &RunningServices::new(), &platform::variable, Some(registry));
+        let Some(details) = missing_address(&loaded, clock::now().instant < fallback_at) else {
+            return loaded;
         };
         if !std::mem::replace(&mut has_logged, true) {
             warn!(details, "waiting for an address");
         }
         std::thread::sleep(ADDRESS_INTERVAL);
+    }
+}
+
+/// Describes the address that the daemon's own node is missing, if that may still arrive.
+fn missing_address(loaded: &Result<LoadedConfig, Vec<Diagnostic>>, awaits_saved: bool) -> Option<String> {
+    let of_network =
+        |error: &Diagnostic| (error.origin == DiagnosticOrigin::Network).then(|| error.to_string());
+    match loaded.as_ref().map_err(Vec::as_slice) {
+        Err([error]) => of_network(error),
+        Err(_) => None,
+        // No service has an address yet, so there is none for the node that answers for them.
+        Ok(loaded) if loaded.config.own_node().is_none() => {
+            loaded.service_errors.iter().find_map(|it| of_network(&it.error))
+        }
+        Ok(loaded) => {
+            let fallback = loaded.derived_address.as_ref().filter(|it| it.is_fallback && awaits_saved)?;
+            Some(format!(
+                "the address of the last start is gone; unless it returns, {} is used",
+                fallback.address
+            ))
+        }
     }
 }
 
@@ -361,15 +358,12 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
         watch,
         has_own_connections,
         derived_address,
-        service,
+        service_addresses,
         ignores_sigterm,
         parent_setup,
     } = prepared;
     let host = builder.start()?;
-    if let Some(Err(error)) = derived_address.as_ref().map(DerivedAddress::save) {
-        let help = "make the daemon's state directory writable, or set `interface` in [node]";
-        warn!(err = %error, help, "cannot save the node's address");
-    }
+    DerivedAddress::save_all(&[derived_address.as_slice(), &service_addresses].concat());
     let node = host.handle().node();
     info!(
         node = node.map(tracing::field::display),
@@ -386,18 +380,20 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let (follower, handle) = (Arc::clone(&notifier), host.handle().clone());
     let notifications = tokio::spawn(async move { follower.follow(&handle).await });
     let mut tasks = JoinSet::new();
-    tasks.spawn(holds::follow_machine(host.handle().clone()));
+    tasks.spawn(holds::follow(host.handle().clone()));
     tasks.spawn(readiness::record(host.handle().clone()));
     if watch {
         tasks.spawn(reload_on_changes(host.handle().clone()));
     }
     // Losing this address ends the daemon, unless a reload can move the node to another without renaming it.
     let mut essential = derived_address;
-    if watch && let Some(DerivedAddress { address, announces_all: true, .. }) = &essential {
-        let own = address.address.addr();
-        let is_in_name = host.handle().node().is_some_and(|name| name.host().parse() == Ok(own));
-        tasks.spawn(reload_on_other_addresses(host.handle().clone(), is_in_name.then_some(own)));
-        if !is_in_name {
+    if watch && !args.stdio {
+        let own = essential.as_ref().map(|derived| derived.address.address.addr());
+        let in_name =
+            own.filter(|own| host.handle().node().is_some_and(|name| name.host().parse() == Ok(*own)));
+        let announces_all = essential.as_ref().is_some_and(|derived| derived.announces_all);
+        tasks.spawn(reload_on_other_addresses(host.handle().clone(), announces_all, in_name));
+        if announces_all && in_name.is_none() {
             essential = None;
         }
     }
@@ -405,7 +401,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     if !args.stdio {
         tasks.spawn(host.handle().clone().watch_restart_risks());
     }
-    let mut moved = pin!(address_change(args.config.as_deref(), service.as_deref(), essential).fuse());
+    let mut moved = pin!(address_change(args.config.as_deref(), essential).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
             // During system shutdown, SIGTERM comes right after SIGQUIT.
@@ -462,14 +458,18 @@ async fn reload_on_changes(handle: HostHandle) {
     }
 }
 
-/// Keeps the addresses of `interface = "*"` current, as networks come and go. `in_name` is the address in the node's name.
-async fn reload_on_other_addresses(handle: HostHandle, in_name: Option<IpAddr>) {
+/// Keeps the addresses of the services current as networks come and go, and those of a node that `announces_all`. `in_name` is
+/// the address in the node's name.
+async fn reload_on_other_addresses(handle: HostHandle, announces_all: bool, in_name: Option<IpAddr>) {
     let selected =
         |all: &[InterfaceAddress]| BTreeSet::from_iter(every_address(all).iter().map(|it| it.address.addr()));
 
     let mut announced = selected(&InterfaceAddress::all());
     loop {
         tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
+        if !announces_all && !handle.members().locals().any(|node| !node.is_self) {
+            continue;
+        }
         let all = InterfaceAddress::all();
         let addresses = selected(&all);
 
@@ -485,52 +485,20 @@ async fn reload_on_other_addresses(handle: HostHandle, in_name: Option<IpAddr>) 
     }
 }
 
-/// Returns where the holds are stored. The service's file has the name that `hold --instance` selects the daemon by, so
-/// that it doesn't depend on the node's name or address.
-fn hold_paths(args: &RunArgs, config: &Config) -> HoldPaths {
-    let name = match (&args.instance, &config.node) {
-        (Some(instance), _) => instance.to_string(),
-        (None, Some(node)) => {
-            let basename = node.name.as_str().split('@').next().unwrap_or_default();
-            node.attributes.get(SERVICE_ATTRIBUTE).map_or(basename, String::as_str).to_owned()
-        }
-        // A connector may find the node later.
-        (None, None) => args.config.as_deref().map(watcher_name).unwrap_or_default(),
-    };
-    let file = format!("{name}@{}.hold", config.cluster).replace('/', "_");
-
-    // A configured directory may be the only one that is writable, or that outlasts a container.
-    let machine = machine_directory(&platform::variable);
-    let by_default = machine.as_ref().map(|directory| directory.join(&file));
-    let service =
-        config.state.directory.as_ref().map(|directory| directory.join(&file)).or_else(|| by_default.clone());
-    HoldPaths {
-        machine: machine.map(|directory| directory.join("hold")),
-        service_by_default: by_default.filter(|path| !is_same_place(path, service.as_deref())),
-        service,
+fn sidecar_paths(args: &RunArgs, config: &Config) -> SidecarPaths {
+    let of_watcher = args.config.as_deref().filter(|_| config.own_node().is_none()).map(watcher_name);
+    SidecarPaths {
+        holds: machine_directory(&platform::variable),
+        state_home: state_home(&platform::variable),
+        former_hold_owner: args.instance.as_ref().map(ToString::to_string).or(of_watcher),
     }
 }
 
-/// Whether two files with the same name are in one directory, however that is spelled.
-fn is_same_place(file: &Path, other: Option<&Path>) -> bool {
-    let directory = |file: &Path| file.parent()?.canonicalize().ok();
-    directory(file) == other.and_then(directory)
-}
-
-/// Names a watcher's state. Watchers have no node, so only their config files tell those on one machine apart.
+/// Names the state of a daemon without `[node]`. Only their config files tell those on one machine apart, and the name must not
+/// change as services come and go.
 fn watcher_name(file: &Path) -> String {
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     format!("watcher-{:08x}", crc32fast::hash(file.as_os_str().as_encoded_bytes()))
-}
-
-/// Returns where a daemon saves its state unless the configuration says otherwise. Each node gets its own directory, so
-/// that several daemons can run on one machine.
-fn default_state_directory(
-    env: &dyn Fn(&str) -> Option<String>,
-    cluster: &str,
-    node: &str,
-) -> Option<PathBuf> {
-    Some(state_home(env)?.join(format!("{cluster}-{node}").replace('/', "_")))
 }
 
 #[cfg(test)]
@@ -542,11 +510,8 @@ mod tests {
         let node = "shop/1@10.0.0.7";
         let directory = |variables: &[(&str, &str)]| {
             let variable = |name: &str| variables.iter().find(|(known, _)| *known == name);
-            default_state_directory(
-                &|name| variable(name).map(|(_, value)| (*value).to_owned()),
-                "shop",
-                node,
-            )
+            let home = state_home(&|name| variable(name).map(|(_, value)| (*value).to_owned()))?;
+            Some(default_directory(&home, "shop", node))
         };
         let (home, user) = (("HOME", "/home/a"), ("XDG_STATE_HOME", "/state"));
         for (variables, expected) in [

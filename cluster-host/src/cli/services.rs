@@ -35,6 +35,9 @@ pub(super) struct ServicesArgs {
     /// Only endpoints with this tag or role
     #[arg(long, requires = "name")]
     tag: Option<String>,
+    /// Only endpoints with this named port, which replaces their usual one
+    #[arg(long, value_name = "NAME", requires = "name")]
+    port: Option<String>,
     /// Only endpoints with this attribute; can be repeated
     #[arg(long, value_name = "KEY=VALUE", requires = "name")]
     attribute: Vec<String>,
@@ -53,6 +56,7 @@ impl ServicesArgs {
     fn parameters(&self) -> Vec<(String, String)> {
         let options = [
             ("tag", self.tag.as_slice()),
+            ("port", self.port.as_slice()),
             ("attribute", &self.attribute),
             ("prefer", self.prefer.as_slice()),
         ];

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, Write},
+    sync::Arc,
 };
 
 use clap::Args;
@@ -16,6 +17,8 @@ use super::{
     services,
 };
 
+/// How many of the machine's own nodes are printed.
+const NODES_MAX: usize = 16;
 /// How many services fit on a screen together with the warnings.
 const SERVICES_MAX: usize = 20;
 /// The maximum number of warnings to print. During an outage, every service may have one.
@@ -43,7 +46,7 @@ pub(super) struct StatusArgs {
 pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let colour = Colour::detect();
     let daemons = args.api.daemons().await?;
-    let nodes = Vec::from_iter(daemons.iter().filter_map(LocalDaemon::member));
+    let mut nodes = Vec::new();
     let (mut overview, mut checks) = (None, Vec::new());
 
     for daemon in &daemons {
@@ -59,6 +62,9 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
             );
             continue;
         }
+
+        nodes.extend(daemon.member().cloned().map(Arc::new));
+        nodes.extend(daemon.services().await?);
 
         // The daemons share their view of the cluster, and so most of their warnings.
         let Status { member_counts, services, checks: found, .. } = daemon.client.status().await?;
@@ -87,8 +93,15 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
         if nodes.is_empty() {
             writeln!(out, "this node: none, so the daemon only watches")?;
         }
-        for node in nodes {
+        // The nodes that are in trouble are the last to be cut off.
+        if nodes.len() > NODES_MAX {
+            nodes.sort_by_key(|node| node.is_up());
+        }
+        for node in nodes.iter().take(NODES_MAX) {
             writeln!(out, "this node: {} is {}", node.name, colour.word(node.state.as_str()))?;
+        }
+        if nodes.len() > NODES_MAX {
+            writeln!(out, "           --json has all {} of this machine's nodes", nodes.len())?;
         }
         let summary = match first {
             // An older daemon doesn't count its members.

@@ -10,22 +10,33 @@ use std::{
 
 use ipnet::IpNet;
 use libcluster_engine::split_seeds;
-use serde_json::Value;
+use serde_json::{Map, Value};
+use tracing::warn;
 
-use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
+use super::{
+    CLUSTER_DEFAULT,
+    node::DAEMON_SERVICE,
+    settings::SYSTEM_DIRECTORY,
+    state::{SERVICE_STATE, former_state_home, state_home},
+};
 use crate::{
     io::atomic_file::atomic_write,
     net::{ALL_INTERFACES, InterfaceAddress, are_all_loopback, choose_address, pod_address},
+    text::prefixed,
 };
 
-/// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
-const SERVICE_STATE: &str = "/var/lib/cluster-host";
-
 /// What guides the choice, apart from `interface`.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct AddressHints {
-    /// The file that records the last start's choice. `None` if no state is saved.
+    /// Where choices are saved. `None` if no state is.
+    directory: Option<PathBuf>,
+    cluster: String,
+    /// The file that records the last start's choice.
     file: Option<PathBuf>,
+    /// Where a service's choice was recorded while it had a daemon of its own.
+    former_file: Option<PathBuf>,
+    /// What has been chosen for another of the daemon's nodes with the same `interface`.
+    shared: Option<DerivedAddress>,
     /// The listed seeds of all topologies.
     seeds: Vec<String>,
     /// `$POD_IP`, the address at which Kubernetes lists this pod.
@@ -46,12 +57,7 @@ pub(crate) struct DerivedAddress {
 
 impl AddressHints {
     /// Collects the hints from a configuration that hasn't been checked yet.
-    pub(super) fn new(
-        config: &Value,
-        path: &Path,
-        service: Option<&str>,
-        env: &dyn Fn(&str) -> Option<String>,
-    ) -> Self {
+    pub(super) fn new(config: &Value, path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Self {
         let text = |pointer| config.pointer(pointer).and_then(Value::as_str);
         let directory = if config.pointer("/state/enabled") == Some(&Value::Bool(false)) {
             None
@@ -59,21 +65,39 @@ impl AddressHints {
             match text("/state/directory") {
                 Some(directory) => Some(path.with_file_name("").join(directory)),
                 // `check` and `doctor` lack the service's environment, and still have to agree with it.
-                None if env("STATE_DIRECTORY").is_none() => {
-                    service_state(path, service).or_else(|| state_home(env))
-                }
+                None if env("STATE_DIRECTORY").is_none() => service_state(path).or_else(|| state_home(env)),
                 None => state_home(env),
             }
         };
         let cluster = text("/cluster").unwrap_or(CLUSTER_DEFAULT);
         let node = text("/node/name").or_else(|| text("/node/service")).unwrap_or_default();
-        let file = directory.map(|it| it.join(format!("{cluster}-{node}.address").replace('/', "_")));
+        let file = directory.as_ref().map(|directory| address_file(directory, cluster, node));
 
         let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
         let tables = topologies.map(|(_, topology)| topology).chain([config]);
         let lists = tables.filter_map(|table| table.get("seeds")?.as_array());
         let seeds = lists.flatten().filter_map(Value::as_str).flat_map(split_seeds).collect();
-        Self { file, seeds, pod_ip: env("POD_IP") }
+        Self { directory, cluster: cluster.to_owned(), file, seeds, pod_ip: env("POD_IP"), ..Self::default() }
+    }
+
+    /// Returns the hints for a service. The choice is saved for its `interface`, so it doesn't depend on which services exist.
+    pub(super) fn for_service(
+        &self,
+        name: &str,
+        table: &Map<String, Value>,
+        shared: Option<&DerivedAddress>,
+    ) -> Self {
+        let text = |key| table.get(key).and_then(Value::as_str);
+        let owner = format!("{DAEMON_SERVICE}{}", prefixed("-", text("interface")));
+        let former_owner = text("name").unwrap_or(name);
+        Self {
+            file: self.directory.as_ref().map(|directory| address_file(directory, &self.cluster, &owner)),
+            former_file: self.directory.as_ref().map(|directory| {
+                address_file(&former_state_home(directory, name), &self.cluster, former_owner)
+            }),
+            shared: shared.cloned(),
+            ..self.clone()
+        }
     }
 
     /// Chooses among the addresses that a selector accepts.
@@ -85,13 +109,18 @@ impl AddressHints {
         all: &'a [InterfaceAddress],
         selector: Option<&str>,
     ) -> Result<DerivedAddress, Vec<&'a InterfaceAddress>> {
+        if let Some(shared) = &self.shared {
+            return Ok(shared.clone());
+        }
+
         let announces_all = selector == Some(ALL_INTERFACES);
         if let Some(address) = pod_address(all, selector, self.pod_ip.as_deref()).cloned() {
             // Nothing needs to be saved for a restart.
             return Ok(DerivedAddress { address, is_fallback: false, announces_all, file: None });
         }
 
-        let saved = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+        let mut files = self.file.iter().chain(&self.former_file);
+        let saved = files.find_map(|file| fs::read_to_string(file).ok()).unwrap_or_default();
         let saved = saved.trim().split_once(' ').and_then(|(address, interface)| {
             Some(InterfaceAddress {
                 interface: interface.to_owned(),
@@ -108,8 +137,16 @@ impl AddressHints {
 }
 
 impl DerivedAddress {
+    /// Saves the choices for the next start, and logs a failure.
+    pub(crate) fn save_all(addresses: &[Self]) {
+        if let Err(error) = addresses.iter().try_for_each(Self::save) {
+            let help = "make the daemon's state directory writable, or set `interface` in [node]";
+            warn!(err = %error, help, "cannot save the node's address");
+        }
+    }
+
     /// Saves the choice for the next start. A fallback is never saved, so the node returns to its own address.
-    pub(crate) fn save(&self) -> io::Result<()> {
+    fn save(&self) -> io::Result<()> {
         match &self.file {
             Some(file) if !self.is_fallback => {
                 let InterfaceAddress { interface, address } = &self.address;
@@ -123,6 +160,10 @@ impl DerivedAddress {
             _ => Ok(()),
         }
     }
+}
+
+fn address_file(directory: &Path, cluster: &str, owner: &str) -> PathBuf {
+    directory.join(format!("{cluster}-{owner}.address").replace('/', "_"))
 }
 
 /// Whether an address is a [fallback](DerivedAddress::is_fallback) for the saved one.
@@ -140,10 +181,10 @@ fn is_stand_in(address: &InterfaceAddress, saved: &InterfaceAddress, selector: O
 }
 
 /// Returns the state directory of the systemd service that uses `config`, if this user can read it.
-fn service_state(config: &Path, service: Option<&str>) -> Option<PathBuf> {
+fn service_state(config: &Path) -> Option<PathBuf> {
     let config = std::path::absolute(config).ok()?;
     let stem = config.strip_prefix(SYSTEM_DIRECTORY).ok()?.file_stem()?.to_str()?;
-    let directory = match service.unwrap_or(stem) {
+    let directory = match stem {
         "cluster" => SERVICE_STATE.to_owned(),
         instance => format!("{SERVICE_STATE}@{instance}"),
     };
@@ -192,7 +233,7 @@ mod tests {
         fs::write(&file, "192.0.2.20/24 en0").unwrap();
 
         let seeds = vec!["127.0.0.1".to_owned()];
-        let hints = AddressHints { file: Some(file.path().to_owned()), seeds, pod_ip: None };
+        let hints = AddressHints { file: Some(file.path().to_owned()), seeds, ..AddressHints::default() };
         assert!(!hints.choose(&all, None).unwrap().is_fallback);
     }
 
@@ -203,7 +244,7 @@ mod tests {
         });
         let chosen = |pod_ip: &str, selector| {
             let env = |name: &str| (name == "POD_IP").then(|| pod_ip.to_owned());
-            let hints = AddressHints::new(&Value::Null, "cluster.toml".as_ref(), None, &env);
+            let hints = AddressHints::new(&Value::Null, "cluster.toml".as_ref(), &env);
             hints.choose(&all, selector).unwrap().address.interface
         };
 

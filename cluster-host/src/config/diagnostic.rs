@@ -58,7 +58,27 @@ pub(crate) struct LoadedConfig {
     pub(crate) derived_address: Option<DerivedAddress>,
     /// The files that the options name.
     pub(super) files: Vec<NamedFile>,
-    file: PathBuf,
+    /// The errors in the services. Each only concerns its own service, so the daemon runs all the same.
+    pub(crate) service_errors: Vec<ServiceError>,
+    /// The addresses that were derived for the services.
+    pub(crate) service_addresses: Vec<DerivedAddress>,
+    /// The files of the services that aren't tables.
+    pub(super) service_files: BTreeMap<String, SourceFile>,
+    source: SourceFile,
+}
+
+/// An error in a service's table or file.
+#[derive(Debug, Clone)]
+pub(crate) struct ServiceError {
+    pub(crate) error: Diagnostic,
+    /// Whether the service goes on with its earlier options, until the daemon restarts.
+    pub(crate) is_running: bool,
+}
+
+/// A file, and where its keys are.
+#[derive(Debug, Clone)]
+pub(super) struct SourceFile {
+    path: PathBuf,
     spans: SpanMap,
 }
 
@@ -143,63 +163,80 @@ impl LoadedConfig {
             plugin_errors: Vec::new(),
             derived_address: None,
             files: Vec::new(),
-            file: file.to_owned(),
-            spans,
+            service_errors: Vec::new(),
+            service_addresses: Vec::new(),
+            service_files: BTreeMap::new(),
+            source: SourceFile::new(file, spans),
         }
     }
 
     /// Returns the file's path, as it was given.
     #[must_use]
     pub(crate) fn file(&self) -> &Path {
-        &self.file
+        &self.source.path
     }
 
     /// Returns a key's line number, or that of its table if the key isn't in the file.
     #[must_use]
     pub(crate) fn line_of(&self, path: &str) -> Option<usize> {
-        self.position_of(path).map(|(line, _)| line)
-    }
-
-    fn position_of(&self, path: &str) -> Option<(usize, usize)> {
-        let outer = path.rmatch_indices(['.', '[']).filter_map(|(end, _)| path.get(..end));
-        iter::once(path).chain(outer).find_map(|key| self.spans.get(key)).copied()
+        self.source.position_of(path).map(|(line, _)| line)
     }
 
     /// Whether the file contains a key.
     pub(crate) fn is_written(&self, path: &str) -> bool {
-        self.spans.contains_key(&self.in_file(path))
-    }
-
-    /// Returns a key as it's written. A service's daemon finds its `node` in `[services]`.
-    fn in_file(&self, path: &str) -> String {
-        match &self.config.service {
-            Some(name) if contains("node", path) => path.replacen("node", &key_path("services", name), 1),
-            _ => path.to_owned(),
-        }
+        self.source.spans.contains_key(path)
     }
 
     /// Creates an error about a key.
     #[must_use]
     pub(crate) fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
         let files = self.files.iter().filter(|file| contains(path, &file.key)).cloned().collect();
-        let path = self.in_file(path);
-        // An error about a missing table points at the first line. JSON from a parent process has no lines.
-        let line = (!self.spans.is_empty()).then(|| self.line_of(&path).unwrap_or(1));
-        let offset = self.position_of(&path).map(|(_, offset)| offset);
-        Diagnostic { path, offset, files, ..Diagnostic::about_file(&self.file, line, message.into()) }
+        Diagnostic { files, ..self.source.error(path, message.into()) }
     }
 
     /// Adds the file and the line number to a problem.
     pub(super) fn locate(&self, problem: ConfigError) -> Diagnostic {
-        let located = self.error(&problem.path, problem.message);
-        let node_table = if located.is_within("services") { "its table" } else { "[node]" };
-        Diagnostic { help: problem.help.map(|help| help.replace("[node]", node_table)), ..located }
+        Diagnostic { help: problem.help, ..self.error(&problem.path, problem.message) }
+    }
+
+    /// Does the same for a service's problem, whose key is as it would be in `[node]`. Without a `file`, the service is a table.
+    pub(super) fn locate_in_service(
+        &self,
+        name: &str,
+        file: Option<&SourceFile>,
+        problem: ConfigError,
+    ) -> Diagnostic {
+        let key = problem.path.strip_prefix("node").unwrap_or(&problem.path);
+        let (located, place) = match file {
+            Some(file) => (file.error(key.trim_start_matches('.'), problem.message), "this file"),
+            None => (self.source.error(&(key_path("services", name) + key), problem.message), "its table"),
+        };
+        Diagnostic { help: problem.help.map(|help| help.replace("[node]", place)), ..located }
     }
 
     /// Creates an error about a plugin that is missing or rejected.
     pub(super) fn plugin_error(&self, path: &str, reason: &Reason) -> Diagnostic {
         let help = reason.help().map(str::to_owned);
         Diagnostic { origin: DiagnosticOrigin::Plugin, help, ..self.error(path, reason.message()) }
+    }
+}
+
+impl SourceFile {
+    pub(super) fn new(path: &Path, spans: SpanMap) -> Self {
+        Self { path: path.to_owned(), spans }
+    }
+
+    fn error(&self, path: &str, message: String) -> Diagnostic {
+        let position = self.position_of(path);
+        // An error about a missing table points at the first line. JSON from a parent process has no lines.
+        let line = (!self.spans.is_empty()).then(|| position.map_or(1, |(line, _)| line));
+        let offset = position.map(|(_, offset)| offset);
+        Diagnostic { path: path.to_owned(), offset, ..Diagnostic::about_file(&self.path, line, message) }
+    }
+
+    fn position_of(&self, path: &str) -> Option<(usize, usize)> {
+        let outer = path.rmatch_indices(['.', '[']).filter_map(|(end, _)| path.get(..end));
+        iter::once(path).chain(outer).find_map(|key| self.spans.get(key)).copied()
     }
 }
 

@@ -19,10 +19,6 @@ pub(super) struct Document {
     pub(super) value: Value,
     pub(super) spans: SpanMap,
     pub(super) errors: Problems,
-    /// The names of the `[services]`, once [`Document::select`] has taken their tables out.
-    pub(super) services: Vec<String>,
-    /// The one of them that has become `[node]`.
-    pub(super) service: Option<String>,
 }
 
 struct DocumentReader<'a> {
@@ -162,12 +158,14 @@ fn stand_in(text: &str) -> String {
 }
 
 /// Whether a key is a port. Tables such as `attributes` and `env` only hold strings, even under that name. A key
-/// outside any table is a strategy option given on the command line.
+/// outside any table is in a service's file, or is a strategy option given on the command line.
 fn is_port(path: &str) -> bool {
     let mut keys = path.rsplit('.');
-    keys.next() == Some("port")
-        && matches!(
-            (keys.next(), keys.next()),
-            (None | Some("node" | "failure_detector" | "config" | "tcp"), _) | (_, Some("services"))
-        )
+    match (keys.next(), keys.next(), keys.next()) {
+        (Some("port"), None | Some("node" | "failure_detector" | "config" | "tcp"), _)
+        | (Some("port"), _, Some("services"))
+        | (_, Some("ports"), None | Some("node")) => true,
+        (_, Some("ports"), _) => keys.next() == Some("services"),
+        _ => false,
+    }
 }

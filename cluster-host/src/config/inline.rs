@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{document::Document, load};
+use super::{document::Document, text};
 
 /// Parses a strategy's config: JSON, TOML, or `@FILE` containing either. `${VAR}` is expanded in TOML.
 ///
@@ -12,7 +12,7 @@ pub(crate) fn inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result
     let Some(path) = text.strip_prefix('@') else {
         return parse_inline(text, env).map_err(|reason| format!("--config: {reason}"));
     };
-    let read = load::read(path.as_ref()).and_then(|text| parse_inline(&text, env));
+    let read = text::read(path.as_ref()).and_then(|text| parse_inline(&text, env));
     read.map_err(|reason| format!("{path}: {reason}"))
 }
 

@@ -1,52 +1,31 @@
-//! Detects conflicts between a config file and the systemd services' other files or their user.
+//! The systemd services' config files, and their user.
 
-use std::{os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
+use cluster_client::Instance;
 use nix::unistd::User;
 
-use super::{Config, LoadedConfig, problems::Problems, settings::SYSTEM_DIRECTORY};
-use crate::platform;
+use super::{LoadedConfig, problems::Problems, settings::SYSTEM_DIRECTORY};
 
-const MAIN_FILE: &str = "cluster.toml";
 /// The user that the systemd services run as.
 pub(crate) const SERVICE_USER: &str = "cluster-host";
-pub(crate) const COPY_HELP: &str = "for a second service, change `service` and `port` in [node], or add a table such as [services.api] to cluster.toml; for a second instance of the same service, set its own `name` and `port`";
 
-/// Which part of `[node]` was left unchanged in a copy of the main file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Copied {
-    Name,
-    Address,
+/// Returns the config file of the main systemd service, or of `cluster-host@INSTANCE`.
+pub(crate) fn system_file(instance: Option<&Instance>) -> PathBuf {
+    let name = instance.map_or_else(|| "cluster".to_owned(), ToString::to_string);
+    Path::new(SYSTEM_DIRECTORY).join(format!("{name}.toml"))
 }
 
-/// Compares an additional service's file with the main file.
-pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
-    let file = std::path::absolute(loaded.file()).ok()?;
-    if !file.starts_with(SYSTEM_DIRECTORY) || file.ends_with(MAIN_FILE) || file.extension()? != "toml" {
-        return None;
-    }
-    let main = Config::load(&file.with_file_name(MAIN_FILE), &platform::variable).ok()?.config;
-    if loaded.config.cluster != main.cluster {
-        return None;
-    }
-
-    match (loaded.config.node.as_ref()?, main.node?) {
-        (own, main) if own.name == main.name => Some(Copied::Name),
-        (own, main) if own.port.is_some() && own.addresses == main.addresses => Some(Copied::Address),
-        _ => None,
-    }
+/// Returns the instance whose [`system_file`] this is.
+pub(crate) fn instance_of(path: &Path) -> Option<String> {
+    let name = path.strip_prefix(SYSTEM_DIRECTORY).ok()?.to_str()?.strip_suffix(".toml")?;
+    (path != system_file(None)).then(|| name.to_owned())
 }
 
 pub(super) fn warn_about_installation(loaded: &LoadedConfig, warnings: &mut Problems) {
-    match copied(loaded) {
-        Some(Copied::Name) => {
-            warnings.add_with_help("node", format!("is the same node as in {MAIN_FILE}"), COPY_HELP);
-        }
-        Some(Copied::Address) => {
-            warnings.add_with_help("node.port", format!("is the same port as in {MAIN_FILE}"), COPY_HELP);
-        }
-        None => {}
-    }
     for file in loaded.config.secret.iter().filter_map(|secret| secret.path()) {
         if file.starts_with(SYSTEM_DIRECTORY) && is_closed_to_service(file) {
             let message = format!("the systemd service cannot read {}", file.display());

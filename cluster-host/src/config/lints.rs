@@ -7,7 +7,7 @@ use cluster_loader::CONNECTOR_DEFAULT;
 use cluster_sdk::ConfigError;
 
 use super::{
-    Config, ConnectConfig, Diagnostic, LoadedConfig, ROLE_HELP, TopologyConfig,
+    Config, ConnectConfig, Diagnostic, LoadedConfig, NodeConfig, ROLE_HELP, TopologyConfig,
     installation::warn_about_installation, problems::Problems, role_like_tag, secrets::warn_about_secrets,
     topology,
 };
@@ -37,8 +37,15 @@ pub(crate) fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         });
     }
 
-    let located = warnings.0.into_iter().map(|warning| loaded.locate(warning));
-    loaded.plugin_warnings.iter().cloned().chain(located).map(Diagnostic::into_warning).collect()
+    let mut all = loaded.plugin_warnings.clone();
+    all.extend(warnings.0.into_iter().map(|warning| loaded.locate(warning)));
+    for (name, service) in &loaded.config.services {
+        let mut warnings = Problems::default();
+        warn_about_node(&loaded.config, service, &mut warnings);
+        let file = loaded.service_files.get(name);
+        all.extend(warnings.0.into_iter().map(|warning| loaded.locate_in_service(name, file, warning)));
+    }
+    all.into_iter().map(Diagnostic::into_warning).collect()
 }
 
 /// Warns about one topology, with keys relative to it.
@@ -169,9 +176,8 @@ fn warn_about_listeners(config: &Config, warnings: &mut Problems) {
 /// Warns about settings that would send a service's requests to the wrong place.
 fn warn_about_service(loaded: &LoadedConfig, warnings: &mut Problems) {
     let Some(node) = &loaded.config.node else { return };
-    if let Some(tag) = node.attributes.get(TAGS_ATTRIBUTE).and_then(|tags| role_like_tag(tags)) {
-        warnings.add_with_help("node.attributes.tags", format!("the tag {tag} looks like a role"), ROLE_HELP);
-    }
+    warn_about_node(&loaded.config, node, warnings);
+
     let is_unnamed = node.addresses.iter().any(|it| host_and_port(it).1.is_some())
         && !node.attributes.contains_key(SERVICE_ATTRIBUTE);
     for (name, topology) in &loaded.config.topologies {
@@ -193,16 +199,24 @@ fn warn_about_service(loaded: &LoadedConfig, warnings: &mut Problems) {
                 "set `service` in [node], or write connect = \"none\" or connect = \"erlang\"",
             );
         }
-        if let Some(address) = node.loopback_address()
-            && (topology.seeds.has_remote() || (is_peer_to_peer && !topology.is_loopback_only()))
+    }
+}
+
+/// Warns about what can be wrong with `[node]` and with a service alike.
+fn warn_about_node(config: &Config, node: &NodeConfig, warnings: &mut Problems) {
+    if let Some(tag) = node.attributes.get(TAGS_ATTRIBUTE).and_then(|tags| role_like_tag(tags)) {
+        warnings.add_with_help("node.attributes.tags", format!("the tag {tag} looks like a role"), ROLE_HELP);
+    }
+
+    let Some(address) = node.loopback_address() else { return };
+    for (name, topology) in &config.topologies {
+        if topology.seeds.has_remote()
+            || (topology.properties.is_peer_to_peer && !topology.is_loopback_only())
         {
             let message =
                 format!("topology {name} announces {address} to other machines, which cannot reach it");
-            warnings.add_with_help(
-                "node.addresses",
-                message,
-                "announce an address of the network, as `port` does by default",
-            );
+            let help = "announce an address of the network, as `port` does by default";
+            warnings.add_with_help("node.addresses", message, help);
         }
     }
 }

@@ -2,23 +2,15 @@
 //! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
 use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io::Read as _,
+    collections::BTreeMap,
     mem,
-    os::unix::fs::FileTypeExt as _,
-    path::{self, Path, PathBuf},
+    path::{self, Path},
 };
 
 use cluster_core::TopologyName;
 use cluster_loader::PluginRegistry;
-use cluster_sdk::{
-    config::{ConfigError, key_path},
-    decode_text,
-};
+use cluster_sdk::config::{ConfigError, key_path};
 use libcluster_engine::limits::SECRETS_MAX;
-use parking_lot::Mutex;
 use schemars::{JsonSchema, schema_for};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -32,13 +24,12 @@ use super::{
     file_rules::FileRules,
     hooks,
     problems::Problems,
+    services::{self, RunningServices, Tables},
     settings::WrittenSecret,
     short_form::{self, Expansion},
+    text::read,
     topology, validate,
 };
-
-/// The maximum size of a config file.
-pub(crate) const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
@@ -59,7 +50,7 @@ impl Config {
         path: &Path,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, ConfigErrors> {
-        load_service(path, None, env, None).map_err(ConfigErrors)
+        load_file(path, &RunningServices::new(), env, None).map_err(ConfigErrors)
     }
 
     /// Parses a config file's text. `path` names the file in errors, and relative paths are resolved against its
@@ -73,20 +64,22 @@ impl Config {
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, ConfigErrors> {
-        let document = parse_document(path, text, None, env).map_err(ConfigErrors)?;
-        load(path, document, env, None).map_err(ConfigErrors)
+        let document = parse_document(path, text, env).map_err(ConfigErrors)?;
+        load(path, document, Some(&RunningServices::new()), env, None).map_err(ConfigErrors)
     }
 }
 
-/// Loads a file for the daemon of `[services.SERVICE]`, or else for the unnamed one. With a registry, this also checks
-/// the plugins' options, after applying the file's `[plugins]` to it. If those have errors, no plugin is loaded.
-pub(crate) fn load_service(
+/// Loads a file and its services. A service that has errors keeps its `running` options, if there are any.
+///
+/// With a registry, this also checks the plugins' options, after applying the file's `[plugins]` to it. If those have
+/// errors, no plugin is loaded.
+pub(crate) fn load_file(
     path: &Path,
-    service: Option<&str>,
+    running: &RunningServices,
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    load(path, read_document(path, service, env)?, env, registry)
+    load(path, read_document(path, env)?, Some(running), env, registry)
 }
 
 /// Reads only a file's `[plugins]`. Errors elsewhere are ignored, because a command often lacks the daemon's environment.
@@ -94,21 +87,21 @@ pub(crate) fn load_pins(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<PluginsConfig, Vec<Diagnostic>> {
-    let mut document = read_document(path, None, env)?;
+    let mut document = read_document(path, env)?;
     document.errors.0.retain(|error| contains("plugins", &error.path));
     if let Value::Object(tables) = &mut document.value {
         tables.retain(|key, _| key == "plugins");
     }
-    Ok(load(path, document, env, None)?.config.plugins)
+    Ok(load(path, document, None, env, None)?.config.plugins)
 }
 
-/// Checks a JSON configuration, as [`load_service`] does for a file. Variables aren't expanded.
+/// Checks a JSON configuration, as [`load_file`] does for a file. Variables aren't expanded.
 pub(crate) fn check_json(
     value: Value,
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let document = Document { value, ..Document::default() };
-    load("configuration".as_ref(), document, &|_| None, Some(registry))
+    load("configuration".as_ref(), document, None, &|_| None, Some(registry))
 }
 
 /// Applies a configuration's `[plugins]` to the registry, and checks the plugins' options.
@@ -125,35 +118,31 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
     errors
 }
 
-fn read_document(
-    path: &Path,
-    service: Option<&str>,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Document, Vec<Diagnostic>> {
+fn read_document(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Vec<Diagnostic>> {
     let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
-    parse_document(path, &text, service, env)
+    parse_document(path, &text, env)
 }
 
 fn parse_document(
     path: &Path,
     text: &str,
-    service: Option<&str>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Document, Vec<Diagnostic>> {
-    let mut document = Document::parse(text, env)
-        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
-    document.select(service).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
-    Ok(document)
+    Document::parse(text, env)
+        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])
 }
 
-/// Creates the typed configuration. Given a registry, this also has the plugins check their options.
+/// Creates the typed configuration. It only has services if the caller says which ones are `running`. Given a registry, this
+/// also has the plugins check their options.
 fn load(
     path: &Path,
-    document: Document,
+    mut document: Document,
+    running: Option<&RunningServices>,
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let Document { mut value, spans, mut errors, services, service } = document;
+    let services = running.map(|running| (running, Tables::take(&mut document)));
+    let Document { mut value, spans, mut errors } = document;
     // JSON from a parent process has no lines, and follows libcluster's rules.
     let directory = path.parent().filter(|_| !spans.is_empty());
     let mut files = Vec::new();
@@ -163,12 +152,11 @@ fn load(
         files = rules.files;
     }
 
-    let hints = AddressHints::new(&value, path, service.as_deref(), env);
+    let hints = AddressHints::new(&value, path, env);
     let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
     let config = parser.config(value);
     let is_parsed = config.is_some();
     let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
-    (loaded.config.services, loaded.config.service) = (services, service);
     loaded.files = files;
     if let Some(directory) = directory.and_then(|it| path::absolute(Path::new(".").join(it)).ok()) {
         loaded.config.topologies.values_mut().for_each(|topology| topology.set_directory(&directory));
@@ -185,6 +173,10 @@ fn load(
     }
     let mut errors = shortened(errors);
     loaded.derived_address = parser.expansion.derived;
+    // The services depend on the general settings, so errors there would be reported again for each of them.
+    if let Some((running, tables)) = services.filter(|_| errors.is_empty()) {
+        services::load(&mut loaded, tables, running, &parser.hints, env);
+    }
 
     // Without the general settings we don't know which plugins are pinned, so we must not load any.
     if is_parsed && let Some(registry) = registry {
@@ -267,7 +259,7 @@ impl ConfigParser {
     /// Adds the keys that follow from `service` and `port`, or from there being no node.
     fn expand_node(&mut self, value: &mut Value) {
         if let Some(Value::Object(node)) = value.get_mut("node") {
-            self.expansion = short_form::expand(node, &self.hints);
+            self.expansion = short_form::expand(node, None, &self.hints);
             self.errors.add_all("node", mem::take(&mut self.expansion.errors.0));
         }
         short_form::expand_connect(value);
@@ -322,48 +314,19 @@ impl ConfigParser {
         !self.errors.0.iter().any(|error| contains(path, &error.path))
     }
 
-    /// Returns the first error for each key. An unset environment variable causes follow-on errors about its value.
+    /// Returns the errors, each at the key that the file has.
     fn distinct_errors(&self) -> Vec<ConfigError> {
-        let mut distinct = Vec::new();
-        let mut paths = BTreeSet::new();
-        for mut error in self.errors.0.iter().cloned() {
+        let mut errors = self.errors.0.clone();
+        for error in &mut errors {
             if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
                 error.path = error.path.replacen("topologies.default.", "", 1);
             }
-            let is_first = paths.insert(error.path.clone());
-            if is_first {
-                distinct.push(error);
-            }
         }
-        distinct
+        Problems(errors).first_of_each_key()
     }
 }
 
 /// Takes the topologies' tables out. A value of another type stays, and the type error is reported with the rest.
 fn take_topologies(config: &mut Value) -> Option<Map<String, Value>> {
     config.get_mut("topologies")?.as_object_mut().map(mem::take)
-}
-
-/// Returns a file's text, or why it can't be used.
-pub(crate) fn read(path: &Path) -> Result<String, String> {
-    // A pipe can only be read once, but a command reads its config file several times.
-    if path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) {
-        static PIPES: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
-        return PIPES.lock().entry(path.to_owned()).or_insert_with(|| read_file(path)).clone();
-    }
-    read_file(path)
-}
-
-fn read_file(path: &Path) -> Result<String, String> {
-    let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
-    let mut bytes = Vec::new();
-    file.take(CONFIG_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| format!("cannot read the file: {error}"))?;
-    if bytes.len() as u64 > CONFIG_BYTES_MAX {
-        return Err(format!(
-            "the file has more than {CONFIG_BYTES_MAX} bytes, which is too much for a configuration"
-        ));
-    }
-    decode_text(&bytes).map(Cow::into_owned).map_err(|error| error.to_string())
 }

@@ -1,12 +1,13 @@
-//! `[node]`: the local node.
+//! `[node]`: the local node. Each service has the same options.
 
-use std::{collections::BTreeMap, num::NonZeroU16};
+use std::{collections::BTreeMap, net::IpAddr, num::NonZeroU16};
 
-use cluster_core::{Address, Host, HostError, NodeName};
-use cluster_sdk::config::key_path;
+use cluster_core::{Address, Host, HostError, NodeName, PORT_NAME_HELP, SERVICE_ATTRIBUTE, is_port_name};
+use cluster_detector::DESCRIPTION_BYTES_MAX;
+use cluster_sdk::{LocalNode, config::key_path};
 use libcluster_engine::limits::{
     ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, attribute_error, is_cluster_name,
-    is_service_name,
+    is_service_name, largest_description_bytes,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de::Error};
@@ -14,7 +15,9 @@ use serde::{Deserialize, Deserializer, de::Error};
 use super::{CheckConfig, problems::Problems};
 use crate::net::{ALL_INTERFACES, ListenAddress, host_and_port, is_loopback_host};
 
-pub(super) const FEWER_ADDRESSES_HELP: &str =
+/// The service and the basename of the node that a daemon has if it runs services, but has no `[node]`.
+pub(crate) const DAEMON_SERVICE: &str = "cluster-host";
+const FEWER_ADDRESSES_HELP: &str =
     "select one interface or subnet, or replace `interface` with a list of `addresses`";
 
 /// `[node]`: the node next to the daemon.
@@ -26,6 +29,10 @@ pub(crate) struct NodeConfig {
     pub(crate) service: Option<String>,
     /// The application's port, announced with this machine's address.
     pub(crate) port: Option<NonZeroU16>,
+    /// Further ports by name, such as `ports.metrics = 9100`. Each becomes the attribute `port.NAME`, and clients can ask
+    /// for it in place of `port`.
+    #[serde(default)]
+    pub(crate) ports: BTreeMap<String, NonZeroU16>,
     /// Interface or subnet to take the node's address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet, and
     /// "*" announces all addresses. Default: automatic.
     pub(crate) interface: Option<String>,
@@ -53,8 +60,75 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Adds the errors in the attributes, the addresses and the check.
-    pub(super) fn validate(&self, errors: &mut Problems) {
+    /// Returns the node of a daemon that has none in its config file. It's at the `derived` address of one of its services, or
+    /// else at the host in that service's name.
+    pub(super) fn of_daemon(service: &Self, derived: Option<IpAddr>) -> Option<Self> {
+        let host = derived.map_or_else(|| service.name.host().to_owned(), |ip| ip.to_string());
+        Some(Self {
+            service: Some(DAEMON_SERVICE.to_owned()),
+            port: None,
+            ports: BTreeMap::new(),
+            interface: service.interface.clone(),
+            name: NodeName::try_new(&format!("{DAEMON_SERVICE}@{host}")).ok()?,
+            attributes: [(SERVICE_ATTRIBUTE.to_owned(), DAEMON_SERVICE.to_owned())].into(),
+            addresses: service.addresses.iter().map(|address| host_and_port(address).0.to_owned()).collect(),
+            check: None,
+            roles: BTreeMap::new(),
+        })
+    }
+
+    /// Returns the node as strategies and connectors see it.
+    pub(crate) fn local_node(&self) -> LocalNode {
+        let mut local = LocalNode::default().with_name(Some(self.name.clone()));
+        local.addresses.clone_from(&self.addresses);
+        local.attributes.clone_from(&self.attributes);
+        if self.interface.is_some() && !self.announces_all() {
+            // The selected address has become the node's address, or else the host in its name.
+            let host =
+                self.addresses.first().map_or_else(|| self.name.host(), |address| host_and_port(address).0);
+            local.interface = host.parse().ok();
+        }
+        local
+    }
+
+    /// Adds the errors that the types don't rule out. `local` is the node as it's announced.
+    pub(super) fn validate(&self, local: &LocalNode, has_detector: bool, errors: &mut Problems) {
+        self.validate_options(errors);
+
+        for (role, check) in &self.roles {
+            let path = key_path("node.roles", role);
+            errors.within(&path, |errors| check.validate(errors));
+            if !is_service_name(role) {
+                errors.add(path, "is not a valid DNS label; write letters, digits, `-` or `_`");
+            } else if !has_detector {
+                errors.add_with_help(path, "needs the failure detector", "set `secret`");
+            }
+        }
+
+        let bytes = largest_description_bytes(local, self.roles.keys());
+        // Too many addresses have been reported already.
+        if has_detector && bytes > DESCRIPTION_BYTES_MAX && self.addresses.len() <= ADDRESSES_MAX {
+            let message = format!(
+                "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
+                 {DESCRIPTION_BYTES_MAX}; shorten them"
+            );
+            if self.announces_all() && self.addresses.len() > 1 {
+                errors.add_with_help("node.interface", message, FEWER_ADDRESSES_HELP);
+            } else {
+                errors.add("node.attributes", message);
+            }
+        }
+    }
+
+    /// Adds the errors in the ports, the attributes, the addresses and the check.
+    fn validate_options(&self, errors: &mut Problems) {
+        for name in self.ports.keys().filter(|name| !is_port_name(name)) {
+            errors.add_with_help(
+                key_path("node.ports", name),
+                "is not a valid name for a port",
+                PORT_NAME_HELP,
+            );
+        }
         if self.attributes.len() > ATTRIBUTES_MAX {
             let count = self.attributes.len();
             errors.add("node.attributes", format!("{count} attributes, but the limit is {ATTRIBUTES_MAX}"));
@@ -129,10 +203,12 @@ pub(super) fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
 }
 
 /// Refuses `[services]`, unless their tables have been taken out, as they are when a file is loaded.
-pub(super) fn services<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn services<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, NodeConfig>, D::Error> {
     let is_empty = serde_json::Map::deserialize(deserializer)?.is_empty();
     is_empty
-        .then(Vec::new)
+        .then(BTreeMap::new)
         .ok_or_else(|| D::Error::custom("only a config file can have several services; use `node`"))
 }
 

@@ -1,5 +1,7 @@
 //! The errors or warnings that the checks of a configuration find, before they have line numbers.
 
+use std::collections::BTreeSet;
+
 use cluster_sdk::config::ConfigError;
 
 /// Collects errors or warnings by key.
@@ -18,6 +20,13 @@ impl Problems {
     /// Adds problems whose keys are relative to `table`.
     pub(super) fn add_all(&mut self, table: &str, problems: impl IntoIterator<Item = ConfigError>) {
         self.0.extend(problems.into_iter().map(|problem| problem.within(table)));
+    }
+
+    /// Returns the first problem with each key. An unset environment variable causes follow-on errors about its value.
+    pub(super) fn first_of_each_key(mut self) -> Vec<ConfigError> {
+        let mut paths = BTreeSet::new();
+        self.0.retain(|problem| paths.insert(problem.path.clone()));
+        self.0
     }
 
     /// Runs a check whose keys are relative to `table`.

@@ -1,166 +1,288 @@
-//! `[services.NAME]`: several services in one file.
+//! The machine's services: the tables in `[services]`, and the [files](drop_ins) beside the config file.
 //!
-//! Each service is still a node with its own daemon. That daemon sees the file as if its table were `[node]`, and as if
-//! the other tables weren't there. So an error in one table doesn't concern the other services.
+//! Each has the options of `[node]`, and is read on its own. One that has an error keeps the options that it's running
+//! with, or else is left out, so it never costs another service anything.
+
+mod drop_ins;
+mod parser;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-use cluster_client::Instance;
-use cluster_detector::PORTS;
-use cluster_loader::PluginRegistry;
+use cluster_core::NodeName;
 use cluster_sdk::config::{ConfigError, key_path};
+use libcluster_engine::limits::SERVICES_MAX;
 use serde_json::Value;
 
-use super::{
-    Config, Diagnostic, LoadedConfig,
-    diagnostic::contains,
-    document::Document,
-    load::{load_service, read},
-    settings::SYSTEM_DIRECTORY,
-    warnings,
+pub(crate) use self::drop_ins::services_directory;
+use self::{
+    drop_ins::DirectoryError,
+    parser::{ParsedService, ServiceErrors, ServiceParser},
 };
-use crate::platform;
+use super::{
+    Diagnostic, DiagnosticOrigin, LoadedConfig, NodeConfig,
+    address::{AddressHints, DerivedAddress},
+    diagnostic::{ServiceError, SourceFile, contains},
+    document::Document,
+    problems::Problems,
+    text::read,
+};
 
-/// The tables that only the unnamed daemon uses.
-const UNNAMED_ONLY: [&str; 4] = ["node", "api", "dns", "on_event"];
-/// The options whose value can only be right for one daemon.
-const UNSHARED: [(&str, &str); 2] = [("failure_detector", "advertise"), ("state", "directory")];
+/// The services of a running daemon, by name.
+pub(crate) type RunningServices = BTreeMap<String, NodeConfig>;
 
-/// Returns the file of a systemd service: its own if it has one, and otherwise the shared one.
-pub(crate) fn system_file(instance: Option<&Instance>) -> PathBuf {
-    let directory = Path::new(SYSTEM_DIRECTORY);
-    let own = instance.map(|name| directory.join(format!("{name}.toml")));
-    own.filter(|file| file.exists()).unwrap_or_else(|| directory.join("cluster.toml"))
+/// The tables in `[services]`, with the errors that were found while reading them.
+#[derive(Debug, Default)]
+pub(super) struct Tables(BTreeMap<String, (Value, Problems)>);
+
+/// A table or a file, and what it has turned out to be.
+struct Candidate {
+    name: String,
+    /// `None` for a table.
+    file: Option<SourceFile>,
+    parsed: Result<ParsedService, Vec<Diagnostic>>,
 }
 
-/// Returns the names of a file's `[services]`, after `None` if it has a `[node]`.
-///
-/// # Errors
-/// Returns why the file can't be read or parsed.
-pub(crate) fn file_nodes(path: &Path) -> Result<Vec<Option<String>>, String> {
-    let Document { value, .. } = Document::parse(&read(path)?, &|_| None).map_err(|(_, message)| message)?;
-    let tables = value.get("services").and_then(Value::as_object).into_iter().flatten();
-    let names = tables.map(|(name, _)| Some(name.clone()));
-    Ok(value.get("node").map(|_| None).into_iter().chain(names).collect())
+/// The node names and the addresses with ports that are in use, each with the node that has it.
+#[derive(Default)]
+struct Taken {
+    names: BTreeSet<NodeName>,
+    addresses: BTreeMap<Vec<String>, NodeName>,
 }
 
-fn service_names(path: &Path) -> Vec<String> {
-    file_nodes(path).into_iter().flatten().flatten().collect()
+impl Tables {
+    /// Takes the tables out of a document, so that their errors don't count against the rest of it.
+    pub(super) fn take(document: &mut Document) -> Self {
+        let tables = document.value.get_mut("services").and_then(Value::as_object_mut).map(std::mem::take);
+        let mut taken = BTreeMap::new();
+        for (name, options) in tables.into_iter().flatten() {
+            let table = key_path("services", &name);
+            let errors = document.errors.0.extract_if(.., |error| contains(&table, &error.path));
+            let errors = errors.map(|mut error| {
+                error.path = error.path.replacen(&table, "node", 1);
+                error
+            });
+            taken.insert(name, (options, Problems(errors.collect())));
+        }
+        Self(taken)
+    }
 }
 
-/// Returns the table that an instance runs. In a file without any, it runs `[node]`.
-pub(crate) fn service_of(instance: Option<&Instance>, path: &Path) -> Option<String> {
-    instance.filter(|_| !service_names(path).is_empty()).map(ToString::to_string)
-}
+/// Adds the services to a configuration, along with their errors, and gives a daemon without `[node]` a node of its own.
+pub(super) fn load(
+    loaded: &mut LoadedConfig,
+    tables: Tables,
+    running: &RunningServices,
+    hints: &AddressHints,
+    env: &dyn Fn(&str) -> Option<String>,
+) {
+    let (files, directory_error) = match drop_ins::list(loaded.file()) {
+        Ok(files) => (files, None),
+        Err(error) => (Vec::new(), Some(error)),
+    };
+    let mut candidates = parse_all(loaded, tables, files, hints, env);
 
-/// Returns the instance whose own [`system_file`] this is.
-pub(crate) fn instance_of(path: &Path) -> Option<String> {
-    let name = path.strip_prefix(SYSTEM_DIRECTORY).ok()?.to_str()?.strip_suffix(".toml")?;
-    (path != system_file(None)).then(|| name.to_owned())
-}
+    // Tables win a clash, and so does a service that is running over one that is new or has changed.
+    let is_running =
+        |it: &Candidate| it.parsed.as_ref().is_ok_and(|new| running.get(&it.name) == Some(&new.node));
+    candidates.sort_by_cached_key(|candidate| (candidate.file.is_some(), !is_running(candidate)));
 
-/// Checks a file as each of its daemons would. Returns the unnamed daemon's configuration, and everyone's warnings.
-pub(crate) fn check_all(
-    path: &Path,
-    registry: &mut PluginRegistry,
-) -> Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>> {
-    let (mut configs, mut errors, mut all_warnings) = (Vec::<Config>::new(), Vec::new(), Vec::new());
-    let names = service_names(path);
-
-    for service in [None].into_iter().chain(names.iter().map(|name| Some(name.as_str()))) {
-        match load_service(path, service, &platform::variable, Some(registry)) {
-            Ok(loaded) => {
-                errors.extend(conflict(&loaded, &configs));
-                errors.extend_from_slice(&loaded.plugin_errors);
-                all_warnings.extend(warnings(&loaded));
-                configs.push(loaded.config);
-            }
-            Err(found) => errors.extend(found),
+    let mut taken = Taken::default();
+    if let Some(node) = &loaded.config.node {
+        taken.add(node);
+    }
+    let mut addresses = BTreeMap::new();
+    for candidate in candidates {
+        let name = candidate.name.clone();
+        if let Some(address) = add(loaded, candidate, running.get(&name), &mut taken) {
+            addresses.insert(name, address);
         }
     }
+    if let Some(error) = directory_error {
+        add_directory_error(loaded, &error, running, &mut taken);
+    }
 
-    match configs.into_iter().next() {
-        Some(unnamed) if errors.is_empty() => Ok((unnamed, without_repeats(all_warnings))),
-        _ => Err(without_repeats(errors)),
+    loaded.service_addresses = addresses.values().cloned().collect();
+    if loaded.config.node.is_none() {
+        add_daemon_node(loaded, &addresses);
     }
 }
 
-/// Returns why a daemon can't run next to the `earlier` ones in its file.
-fn conflict(loaded: &LoadedConfig, earlier: &[Config]) -> Option<Diagnostic> {
-    let node = loaded.config.node.as_ref()?;
-    if earlier.len() >= PORTS.into() {
-        return Some(loaded.error("node", format!("a machine can run at most {PORTS} daemons")));
+fn parse_all(
+    loaded: &LoadedConfig,
+    tables: Tables,
+    files: Vec<(String, PathBuf)>,
+    hints: &AddressHints,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Vec<Candidate> {
+    let mut parser = ServiceParser::new(&loaded.config, hints, loaded.derived_address.as_ref());
+    let mut candidates = Vec::new();
+
+    for (name, (options, errors)) in tables.0 {
+        let parsed = parser.parse(&name, options, &loaded.file().with_file_name(""), errors);
+        let parsed = parsed.map_err(|errors| locate(loaded, &name, None, errors));
+        candidates.push(Candidate { name, file: None, parsed });
     }
 
-    let mut others = earlier.iter().filter_map(|config| config.node.as_ref());
-    let other =
-        others.find(|it| it.name == node.name || (node.port.is_some() && it.addresses == node.addresses))?;
-    let error = ConfigError::new("node", format!("has the same name or port as {}", other.name));
-    Some(loaded.locate(error.with_help("give each service its own")))
+    // Twice the limit is enough to tell which ones are beyond it, even if half of them are bad.
+    for (name, path) in files.into_iter().take(2 * SERVICES_MAX) {
+        candidates.push(match read_file(&path, env) {
+            Ok(Document { value, spans, errors }) => {
+                let file = SourceFile::new(&path, spans);
+                let mut in_node = Problems::default();
+                in_node.add_all("node", errors.0);
+                let parsed = parser.parse(&name, value, &path.with_file_name(""), in_node);
+                let parsed = parsed.map_err(|errors| locate(loaded, &name, Some(&file), errors));
+                Candidate { name, file: Some(file), parsed }
+            }
+            Err(error) => {
+                Candidate { name, file: Some(SourceFile::new(&path, [].into())), parsed: Err(vec![*error]) }
+            }
+        });
+    }
+    candidates
 }
 
-/// The daemons share most of the file, so they find the same problems there.
-fn without_repeats(mut all: Vec<Diagnostic>) -> Vec<Diagnostic> {
-    let mut lines = BTreeSet::new();
-    all.retain(|diagnostic| lines.insert(diagnostic.to_string()));
-    all
+fn read_file(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Box<Diagnostic>> {
+    let error = |line, message: String| Box::new(Diagnostic::about_file(path, line, message));
+    // Opening a named pipe would hang.
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(error(None, "this isn't a regular file; remove it".to_owned()));
+    }
+
+    let text = read(path).map_err(|message| error(None, message))?;
+    let document = Document::parse(&text, env).map_err(|(line, message)| error(Some(line), message))?;
+    // An editor may have truncated the file, and be about to write it.
+    if document.value.as_object().is_some_and(serde_json::Map::is_empty) {
+        return Err(error(
+            None,
+            "the file is empty; set `port`, or delete the file to remove the service".to_owned(),
+        ));
+    }
+    if let Some(table) = ["node", "services"].into_iter().find(|key| document.value.get(key).is_some()) {
+        let line = document.spans.get(table).map(|(line, _)| *line);
+        return Err(error(line, format!("the whole file is one service; remove the header [{table}…]")));
+    }
+    Ok(document)
 }
 
-impl Document {
-    /// Reduces the document to what the daemon of `service` uses, or else to what the unnamed daemon does.
-    ///
-    /// # Errors
-    /// Returns an error if the service has no table.
-    pub(super) fn select(&mut self, service: Option<&str>) -> Result<(), String> {
-        let Value::Object(top) = &mut self.value else { return Ok(()) };
-        let tables = top.get_mut("services").and_then(Value::as_object_mut);
-        let mut tables = tables.map(std::mem::take).unwrap_or_default();
-        self.services = tables.keys().cloned().collect();
+fn locate(
+    loaded: &LoadedConfig,
+    name: &str,
+    file: Option<&SourceFile>,
+    found: ServiceErrors,
+) -> Vec<Diagnostic> {
+    let locate = |error: ConfigError| {
+        let is_temporary = found.lacks_address && error.path == "node.interface";
+        let located = loaded.locate_in_service(name, file, error);
+        if is_temporary { Diagnostic { origin: DiagnosticOrigin::Network, ..located } } else { located }
+    };
+    found.errors.into_iter().map(locate).collect()
+}
 
-        let Some(name) = service else {
-            self.errors.0.retain(|error| !contains("services", &error.path));
-            return Ok(());
+/// Adds a service, or else the version of it that is `running`. Returns the address that was derived for it.
+fn add(
+    loaded: &mut LoadedConfig,
+    Candidate { name, file, parsed }: Candidate,
+    running: Option<&NodeConfig>,
+    taken: &mut Taken,
+) -> Option<DerivedAddress> {
+    let is_repeated = loaded.config.services.contains_key(&name);
+    let parsed = parsed.and_then(|service| {
+        let clash = if is_repeated {
+            Some(
+                ConfigError::new("node", format!("the config file has [services.{name}] too"))
+                    .with_help("remove one"),
+            )
+        } else if loaded.config.services.len() >= SERVICES_MAX {
+            Some(
+                ConfigError::new("node", format!("a daemon runs at most {SERVICES_MAX} services"))
+                    .with_help("remove some"),
+            )
+        } else {
+            taken.clash(&service.node)
         };
-        if top.get("node").is_some_and(|node| node["service"] == name) {
-            return Err(format!("{name} is the service in [node], which the daemon without --instance runs"));
-        }
-        let mut node = tables.remove(name).ok_or_else(|| {
-            format!("there is no table [services.{name}]; add it, or stop and disable cluster-host@{name}")
-        })?;
+        clash.map_or(Ok(service), |error| Err(vec![loaded.locate_in_service(&name, file.as_ref(), error)]))
+    });
 
-        let table = key_path("services", name);
-        let is_foreign = |path: &str| {
-            UNNAMED_ONLY.iter().any(|key| contains(key, path))
-                || (contains("services", path) && !contains(&table, path))
+    let has_room = !is_repeated && loaded.config.services.len() < SERVICES_MAX;
+    let running = running.filter(|node| has_room && taken.clash(node).is_none());
+    let (node, address) = match parsed {
+        // An unplugged cable must not move a running service to another network.
+        Ok(ParsedService { address: Some(address), .. }) if address.is_fallback && running.is_some() => {
+            (running.cloned(), None)
+        }
+        Ok(ParsedService { node, address }) => (Some(node), address),
+        Err(errors) => {
+            let is_running = running.is_some();
+            loaded.service_errors.extend(errors.into_iter().map(|error| ServiceError { error, is_running }));
+            (running.cloned(), None)
+        }
+    };
+
+    let node = node?;
+    taken.add(&node);
+    loaded.service_files.extend(file.map(|file| (name.clone(), file)));
+    loaded.config.services.insert(name, node);
+    address
+}
+
+/// Reports a directory that can't be used. If we can't see its files, the services that came from them keep running.
+fn add_directory_error(
+    loaded: &mut LoadedConfig,
+    error: &DirectoryError,
+    running: &RunningServices,
+    taken: &mut Taken,
+) {
+    let mut is_running = false;
+    if matches!(error, DirectoryError::Unreadable(_)) {
+        for (name, node) in running {
+            let services = &mut loaded.config.services;
+            if !services.contains_key(name) && services.len() < SERVICES_MAX && taken.clash(node).is_none() {
+                taken.add(node);
+                services.insert(name.clone(), node.clone());
+                is_running = true;
+            }
+        }
+    }
+
+    let error = Diagnostic::about_file(&services_directory(loaded.file()), None, error.to_string());
+    loaded.service_errors.push(ServiceError { error, is_running });
+}
+
+/// Gives the daemon a node at the address of one of its services, preferably at the one that the machine chose by itself.
+fn add_daemon_node(loaded: &mut LoadedConfig, addresses: &BTreeMap<String, DerivedAddress>) {
+    let rank = |(name, node): &(&String, &NodeConfig)| {
+        (!addresses.contains_key(*name), node.interface.is_some(), node.loopback_address().is_some())
+    };
+    let Some((name, service)) = loaded.config.services.iter().min_by_key(rank) else { return };
+
+    let address = addresses.get(name).cloned();
+    loaded.config.daemon_node =
+        NodeConfig::of_daemon(service, address.as_ref().map(|it| it.address.address.addr()));
+    loaded.derived_address = address;
+}
+
+impl Taken {
+    fn add(&mut self, node: &NodeConfig) {
+        self.names.insert(node.name.clone());
+        if node.port.is_some() {
+            self.addresses.insert(node.addresses.clone(), node.name.clone());
+        }
+    }
+
+    /// Returns why a node can't run next to the earlier ones.
+    fn clash(&self, node: &NodeConfig) -> Option<ConfigError> {
+        let error = if self.names.contains(&node.name) {
+            ConfigError::new("node.name", format!("another node is named {} too", node.name))
+        } else {
+            ConfigError::new(
+                "node.port",
+                format!("{} has the same port", self.addresses.get(&node.addresses)?),
+            )
         };
-        self.errors.0.retain(|error| !is_foreign(&error.path));
-        for error in self.errors.0.iter_mut().filter(|error| contains(&table, &error.path)) {
-            error.path = error.path.replacen(&table, "node", 1);
-        }
-
-        if let Value::Object(keys) = &mut node {
-            let written = keys.insert("service".to_owned(), name.into());
-            if written.is_some_and(|it| it != name) {
-                self.errors.add_with_help("node.service", "differs from the table's name", "remove it");
-            }
-        }
-        for (outer, key) in UNSHARED {
-            if top.get(outer).is_some_and(|table| table.get(key).is_some()) {
-                let help = "remove it, or give each service a file of its own";
-                self.errors.add_with_help(
-                    key_path(outer, key),
-                    "can't be shared by the daemons of [services]",
-                    help,
-                );
-            }
-        }
-
-        top.retain(|key, _| !UNNAMED_ONLY.contains(&key.as_str()));
-        top.insert("node".to_owned(), node);
-        self.service = Some(name.to_owned());
-        Ok(())
+        Some(error.with_help("give each service its own"))
     }
 }

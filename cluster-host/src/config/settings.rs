@@ -3,15 +3,12 @@
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
 use cluster_core::TopologyName;
-use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
+use cluster_detector::ADVERTISE_ATTRIBUTE;
 use cluster_sdk::{
     LocalNode, Secret,
-    config::{OneOrMany, key_path, one_or_many},
+    config::{OneOrMany, one_or_many},
 };
-use libcluster_engine::{
-    Surroundings,
-    limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes},
-};
+use libcluster_engine::Surroundings;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -20,7 +17,7 @@ use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
     TopologyConfig, node, problems::Problems,
 };
-use crate::net::{AccessConfig, ListenAddress, TlsConfig, host_and_port};
+use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
 /// The directory that holds the systemd services' config files and secret.
 pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
@@ -41,15 +38,16 @@ pub(crate) struct Config {
     pub(crate) written_secret: WrittenSecret,
     /// Daemons to join through. Short for `seeds` in `[topologies.default]`.
     pub(crate) seeds: Option<Vec<String>>,
-    /// The local node. Without one, the daemon is a watcher.
+    /// The daemon's own node. Without one, and without services, the daemon is a watcher.
     pub(crate) node: Option<NodeConfig>,
-    /// More services. Each `[services.NAME]` has the options of `[node]`, and runs with `--instance NAME`.
+    /// The machine's services. Each `[services.NAME]` has the options of `[node]`, and so has each file `NAME.toml` in the
+    /// directory `cluster.services` beside `cluster.toml`. `service` defaults to NAME.
     #[serde(default, deserialize_with = "node::services")]
     #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>", extend("default" = {}))]
-    pub(crate) services: Vec<String>,
-    /// The table in `[services]` that `node` comes from.
+    pub(crate) services: BTreeMap<String, NodeConfig>,
+    /// The node that answers for the services if there is no `[node]`.
     #[serde(skip)]
-    pub(crate) service: Option<String>,
+    pub(crate) daemon_node: Option<NodeConfig>,
     /// Whether the parent process of `run --stdio` is an Erlang node, if it says.
     #[serde(skip)]
     pub(crate) is_parent_erlang: Option<bool>,
@@ -126,23 +124,25 @@ impl fmt::Debug for WrittenSecret {
 }
 
 impl Config {
+    /// Returns the daemon's own node, unless it's a watcher.
+    pub(crate) fn own_node(&self) -> Option<&NodeConfig> {
+        self.node.as_ref().or(self.daemon_node.as_ref())
+    }
+
+    /// Lets the node that a running daemon has for its services last until it restarts, as its name has to.
+    pub(crate) fn keep_daemon_node_of(&mut self, running: &Self) {
+        match (&mut self.daemon_node, &running.daemon_node) {
+            (Some(node), Some(running)) if node.name == running.name => {}
+            (node, Some(running)) => *node = Some(running.clone()),
+            (_, None) => {}
+        }
+    }
+
     /// Returns the local node as strategies and connectors see it.
     #[must_use]
     pub(crate) fn local_node(&self, incarnation: u64) -> LocalNode {
-        let mut local = LocalNode::default().with_cluster(self.cluster.clone()).with_incarnation(incarnation);
-        if let Some(node) = &self.node {
-            local.name = Some(node.name.clone());
-            local.addresses.clone_from(&node.addresses);
-            local.attributes.clone_from(&node.attributes);
-            if node.interface.is_some() && !node.announces_all() {
-                // The selected address has become the node's address, or else the host in its name.
-                let host = node
-                    .addresses
-                    .first()
-                    .map_or_else(|| node.name.host(), |address| host_and_port(address).0);
-                local.interface = host.parse().ok();
-            }
-        }
+        let local = self.own_node().map(NodeConfig::local_node).unwrap_or_default();
+        let mut local = local.with_cluster(self.cluster.clone()).with_incarnation(incarnation);
         let advertised =
             self.advertised().map(|address| (ADVERTISE_ATTRIBUTE.to_owned(), address.to_string()));
         local.attributes.extend(advertised);
@@ -167,34 +167,8 @@ impl Config {
 
     /// Adds the errors in `[node]` that the types don't rule out.
     pub(super) fn validate_node(&self, errors: &mut Problems) {
-        let Some(own) = &self.node else { return };
-        own.validate(errors);
-
-        for (role, check) in &own.roles {
-            let path = key_path("node.roles", role);
-            errors.within(&path, |errors| check.validate(errors));
-            if !is_service_name(role) {
-                errors.add(path, "is not a valid DNS label; write letters, digits, `-` or `_`");
-            } else if self.failure_detector.is_none() {
-                errors.add_with_help(path, "needs the failure detector", "set `secret`");
-            }
-        }
-
-        let bytes = largest_description_bytes(&self.local_node(0), own.roles.keys());
-        // Too many addresses have been reported already.
-        if self.failure_detector.is_some()
-            && bytes > DESCRIPTION_BYTES_MAX
-            && own.addresses.len() <= ADDRESSES_MAX
-        {
-            let message = format!(
-                "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
-                 {DESCRIPTION_BYTES_MAX}; shorten them"
-            );
-            if own.announces_all() && own.addresses.len() > 1 {
-                errors.add_with_help("node.interface", message, node::FEWER_ADDRESSES_HELP);
-            } else {
-                errors.add("node.attributes", message);
-            }
+        if let Some(node) = &self.node {
+            node.validate(&self.local_node(0), self.failure_detector.is_some(), errors);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use cluster_core::{Address, SERVICE_ATTRIBUTE};
+use cluster_core::{Address, SERVICE_ATTRIBUTE, port_attribute};
 use cluster_sdk::config::key_path;
 use libcluster_engine::limits::is_service_name;
 use serde::Deserialize as _;
@@ -32,8 +32,12 @@ pub(super) struct Expansion {
     pub(super) derived: Option<DerivedAddress>,
 }
 
-/// Adds the derived keys to the `[node]` table.
-pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Expansion {
+/// Adds the derived keys to the `[node]` table, or to that of the service with this `instance` name.
+pub(super) fn expand(
+    node: &mut Map<String, Value>,
+    instance: Option<&str>,
+    hints: &AddressHints,
+) -> Expansion {
     // A template with no addresses to fill in yields an empty list, so treat that as the default.
     if node.get("addresses").and_then(Value::as_array).is_some_and(Vec::is_empty) {
         node.remove("addresses");
@@ -48,7 +52,7 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
     }
     if let Some(service) = node.get("service").cloned() {
         let basename = service.as_str().filter(|it| is_service_name(it)).unwrap_or("unknown");
-        node.entry("name").or_insert_with(|| format!("{basename}@{host}").into());
+        node.entry("name").or_insert_with(|| format!("{}@{host}", instance.unwrap_or(basename)).into());
         if let Value::Object(attributes) = node.entry("attributes").or_insert_with(|| json!({}))
             && attributes
                 .insert(SERVICE_ATTRIBUTE.to_owned(), basename.into())
@@ -61,6 +65,7 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
         let port = port.as_u64().and_then(|it| u16::try_from(it).ok()).unwrap_or_default().max(1);
         expansion.add_port(node.entry("addresses").or_insert_with(|| json!([host])), port);
     }
+    expansion.add_named_ports(node);
     expansion.complete_checks(node);
     expansion
 }
@@ -173,6 +178,21 @@ impl Expansion {
                     );
                 }
                 _ => {}
+            }
+        }
+    }
+
+    /// Adds an attribute for each of `ports`.
+    fn add_named_ports(&mut self, node: &mut Map<String, Value>) {
+        let Some(Value::Object(ports)) = node.get("ports").cloned() else { return };
+        let Value::Object(attributes) = node.entry("attributes").or_insert_with(|| json!({})) else { return };
+
+        for (name, port) in ports {
+            let key = port_attribute(&name);
+            let port = Value::from(port.to_string());
+            if attributes.insert(key.clone(), port.clone()).is_some_and(|written| written != port) {
+                let message = format!("the attribute {key} has another value already");
+                self.errors.add_with_help(key_path("ports", &name), message, "keep one; case is ignored");
             }
         }
     }

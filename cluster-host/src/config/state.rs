@@ -1,10 +1,12 @@
 //! `[state]`: the state that the daemon keeps across restarts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+/// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
+pub(super) const SERVICE_STATE: &str = "/var/lib/cluster-host";
 /// The second `StateDirectory` of the systemd units, which they all share.
 const MACHINE_DIRECTORY: &str = "cluster-host-machine";
 
@@ -15,7 +17,7 @@ pub(crate) struct StateConfig {
     /// Save the members and each hook's position.
     pub(crate) enabled: bool,
     /// This daemon's own directory, relative to the config file and created with mode 0700. Default: `CLUSTER-NODE` in
-    /// `$STATE_DIRECTORY` or `~/.local/state/cluster-host`. A watcher's `NODE` is `watcher-` plus a hash of the
+    /// `$STATE_DIRECTORY` or `~/.local/state/cluster-host`. Without `[node]`, `NODE` is `watcher-` plus a hash of the
     /// config's path.
     #[schemars(extend("format" = "path"))]
     pub(crate) directory: Option<PathBuf>,
@@ -35,7 +37,15 @@ pub(crate) fn state_home(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf
     of_unit.or_else(|| Some(of_user()?.join("cluster-host")))
 }
 
-/// Returns the directory with the machine's hold. It doesn't depend on the configuration, so that all daemons agree on it.
+/// Returns what [`state_home`] was for a table in `[services]` while each had its own daemon, as it did before 0.3. `home` is
+/// this daemon's.
+pub(crate) fn former_state_home(home: &Path, table: &str) -> PathBuf {
+    let mut of_unit = home.as_os_str().to_owned();
+    of_unit.push(format!("@{table}"));
+    if Path::new(&of_unit).is_dir() { of_unit.into() } else { home.to_owned() }
+}
+
+/// Returns the directory with the machine's holds. It doesn't depend on the configuration, so that all daemons agree on it.
 pub(crate) fn machine_directory(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let shared = unit_directories(env).into_iter().find(|path| path.ends_with(MACHINE_DIRECTORY));
     shared.or_else(|| state_home(env))

@@ -106,11 +106,18 @@ impl Directory {
         fingerprint.current(&mut self.cache, inputs)
     }
 
-    pub(super) fn find(&mut self, instances: Instances<'_>, wanted: Wanted, now: Now) -> Found {
+    /// Finds the endpoints of some instances, or only those of them that have a named `port`.
+    pub(super) fn find(
+        &mut self,
+        instances: Instances<'_>,
+        port: Option<&str>,
+        wanted: Wanted,
+        now: Now,
+    ) -> Found {
         let inputs = Inputs { snapshot: &self.snapshot, hosts: &self.hosts, now: now.instant };
         self.cache.with(instances, inputs, |entry| {
             let Some(records) = &mut entry.records else { return Found::Unknown };
-            if records.is_empty() {
+            if records.is_empty() || port.is_some_and(|name| !records.has_port(name)) {
                 return Found::Nothing;
             }
 
@@ -122,7 +129,7 @@ impl Directory {
                 return Found::Unknown;
             }
 
-            let sample = records.draw(wanted.kind, wanted.count_max);
+            let sample = records.draw(wanted.kind, port, wanted.count_max);
             if wanted.kind == RecordType::SRV && sample.addresses.iter().any(|address| address.port() == 0) {
                 MISSING_PORT_WARNING.call_once(|| warn_of_missing_port(records));
             }

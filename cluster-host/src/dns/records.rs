@@ -1,13 +1,13 @@
 //! The endpoints of one name, in a form that is cheap both to change and to answer from.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::{IpAddr, SocketAddr},
     time::SystemTime,
 };
 
-use cluster_core::{Member, NodeName};
+use cluster_core::{Attributes, Member, NodeName, named_port, named_ports};
 use hickory_proto::rr::RecordType;
 
 use super::{
@@ -24,14 +24,17 @@ pub(super) struct Records {
     awaited: BTreeSet<(SystemTime, NodeName)>,
     /// The sum of the instances' hashes.
     fingerprint: u64,
-    /// The addresses for each record type that has been asked for.
-    pools: BTreeMap<RecordType, Pool>,
+    /// How many instances have each named port, in lower case.
+    ports: BTreeMap<String, usize>,
+    /// The addresses for each record type that has been asked for, with or without one of those ports.
+    pools: BTreeMap<(RecordType, Option<String>), Pool>,
 }
 
 /// An endpoint whose host names are resolved.
 #[derive(Debug)]
 pub(super) struct Instance {
     addresses: Vec<SocketAddr>,
+    attributes: Attributes,
     awaited_since: Option<SystemTime>,
     hash: u64,
 }
@@ -45,10 +48,13 @@ impl Records {
             if let Some(since) = old.awaited_since {
                 self.awaited.remove(&(since, name.clone()));
             }
-            for (kind, pool) in &mut self.pools {
-                if let Some(address) = old.address(*kind) {
+            for ((kind, port), pool) in &mut self.pools {
+                if let Some(address) = old.address_at(*kind, port.as_deref()) {
                     pool.remove(address);
                 }
+            }
+            for port in old.port_names() {
+                self.remove_port(port);
             }
         }
 
@@ -58,12 +64,29 @@ impl Records {
         if let Some(since) = new.awaited_since {
             self.awaited.insert((since, name.clone()));
         }
-        for (kind, pool) in &mut self.pools {
-            if let Some(address) = new.address(*kind) {
+        for ((kind, port), pool) in &mut self.pools {
+            if let Some(address) = new.address_at(*kind, port.as_deref()) {
                 pool.add(address);
             }
         }
+        for port in new.port_names() {
+            *self.ports.entry(port).or_default() += 1;
+        }
         self.instances.insert(name.clone(), new);
+    }
+
+    fn remove_port(&mut self, name: String) {
+        let Entry::Occupied(mut count) = self.ports.entry(name) else { return };
+        *count.get_mut() -= 1;
+        if *count.get() == 0 {
+            let (name, _) = count.remove_entry();
+            self.pools.retain(|(_, port), _| port.as_ref() != Some(&name));
+        }
+    }
+
+    /// Whether any instance has a named port. Clients can make up any number of names, so only draw from those.
+    pub(super) fn has_port(&self, name: &str) -> bool {
+        self.ports.contains_key(name)
     }
 
     /// Returns the number of instances, even those without an address.
@@ -97,14 +120,14 @@ impl Records {
     }
 
     /// Draws one address each of up to `count_max` instances.
-    pub(super) fn draw(&mut self, kind: RecordType, count_max: usize) -> Sample {
+    pub(super) fn draw(&mut self, kind: RecordType, port: Option<&str>, count_max: usize) -> Sample {
         if !matches!(kind, RecordType::A | RecordType::AAAA | RecordType::SRV | RecordType::ANY) {
             return Sample::default();
         }
 
-        let pool = self.pools.entry(kind).or_insert_with(|| {
+        let pool = self.pools.entry((kind, port.map(str::to_owned))).or_insert_with(|| {
             let mut pool = Pool::default();
-            for address in self.instances.values().filter_map(|instance| instance.address(kind)) {
+            for address in self.instances.values().filter_map(|instance| instance.address_at(kind, port)) {
                 pool.add(address);
             }
             pool
@@ -119,7 +142,29 @@ impl Instance {
         let is_awaited = addresses.is_empty() && hosts.is_awaited(member);
         let hash =
             BuildHasherDefault::<DefaultHasher>::new().hash_one((is_stale, &addresses, &member.attributes));
-        Self { addresses, awaited_since: is_awaited.then_some(member.since), hash }
+        Self {
+            addresses,
+            attributes: member.attributes.clone(),
+            awaited_since: is_awaited.then_some(member.since),
+            hash,
+        }
+    }
+
+    fn port_names(&self) -> impl Iterator<Item = String> {
+        named_ports(&self.attributes).map(|(name, _)| name.to_ascii_lowercase())
+    }
+
+    /// Returns the address for a record, unless a named `port` is wanted that the instance doesn't have.
+    fn address_at(&self, kind: RecordType, port: Option<&str>) -> Option<SocketAddr> {
+        let mut address = self.address(kind)?;
+        if let Some(name) = port {
+            let port = named_port(&self.attributes, name)?;
+            // Only SRV records have a port, and the others must not repeat an IP address.
+            if kind == RecordType::SRV {
+                address.set_port(port);
+            }
+        }
+        Some(address)
     }
 
     /// Returns the address for a record. An SRV record gets the first one with a port, or else the port 0, as in Consul.

@@ -21,7 +21,7 @@ use super::{
     pool::Sample,
     records::is_of_type,
     serial::Serial,
-    subject::QuerySubject,
+    subject::{QuerySubject, split_port},
 };
 use crate::{
     config::DnsConfig,
@@ -159,11 +159,12 @@ impl Responder {
         }
         let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
         let name = joined(labels.map(String::from_utf8_lossy), ".").to_ascii_lowercase();
+        let (name, port) = split_port(&name);
         let find = |directory: &mut Directory, instances: Instances<'_>| {
             counters.engine.endpoints_requested(instances);
-            directory.find(instances, wanted, now)
+            directory.find(instances, port, wanted, now)
         };
-        let found = match QuerySubject::parse(&name) {
+        let found = match QuerySubject::parse(name) {
             None => Some(Found::Nothing),
             // `PgBouncer` treats a name minus its first label as the zone, and resolves it again when the serial
             // changes.

@@ -20,6 +20,16 @@ pub(super) enum QuerySubject {
     Address(IpAddr),
 }
 
+/// Splits `.PORT.port` off the lower-case part of a name before the domain, as in `_web._tcp.service.metrics.port`.
+///
+/// Without a name before it, `PORT.port` is left as it is.
+pub(super) fn split_port(name: &str) -> (&str, Option<&str>) {
+    match name.strip_suffix(".port").and_then(|rest| rest.rsplit_once('.')) {
+        Some((subject, port)) => (subject, Some(port)),
+        None => (name, None),
+    }
+}
+
 impl QuerySubject {
     /// Parses the lower-case part of a name before the domain. Returns `None` if it has none of these forms.
     pub(super) fn parse(name: &str) -> Option<Self> {
@@ -29,7 +39,9 @@ impl QuerySubject {
         }
         match (name, name.rsplit_once('.')) {
             ("", _) => Some(Self::Apex),
-            ("service" | "_tcp" | "peers" | "node" | "addr", _) => Some(Self::Parent),
+            ("service" | "_tcp" | "peers" | "node" | "addr" | "port", _) | (_, Some((_, "port"))) => {
+                Some(Self::Parent)
+            }
             (_, Some((labels, "service"))) => Some(Self::of_service(labels)),
             (_, Some((service, "peers"))) => Some(Self::Peers(service.to_owned())),
             (_, Some((node, "node"))) => Some(Self::Node(node.to_owned())),

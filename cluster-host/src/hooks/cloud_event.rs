@@ -140,7 +140,7 @@ fn published(member: &Member) -> Member {
 /// Replaces the reason of the local node's failing check, which may quote a command's output, with the announced one.
 fn without_check_output(reason: Reason, member: &Member) -> Reason {
     match &member.evidence.failure {
-        Some(announced) if member.is_self && reason.code() == Some(ReasonCode::CheckFailed) => {
+        Some(announced) if member.is_local() && reason.code() == Some(ReasonCode::CheckFailed) => {
             reason.map_message(|_| announced.to_string())
         }
         _ => reason,

@@ -1,6 +1,9 @@
 //! Gives the HTTP API access to the running host.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
@@ -9,7 +12,7 @@ use cluster_core::{Event, EventLog, Explanation, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
-use libcluster_engine::{EndpointUpdate, UpdateError};
+use libcluster_engine::{EndpointUpdate, HoldName, LocalId, UpdateError};
 
 use super::{HostHandle, holds, restart_risks};
 use crate::{
@@ -17,7 +20,7 @@ use crate::{
     clock,
     reload::{ReloadError, Reloaded},
     state::StateHealth,
-    status::{Counters, NotReady, PluginUse, Ready},
+    status::{Counters, NotReady, PluginUse, Ready, local_nodes},
 };
 
 impl Backend for HostHandle {
@@ -57,8 +60,13 @@ impl Backend for HostHandle {
         let absolute = |path: &Path| Some(std::path::absolute(path).ok()?.to_str()?.to_owned());
         Box::pin(async move {
             let mut member_versions = self.engine.versions().await;
-            let members = self.members().members;
-            member_versions.retain(|name, _| members.contains_key(name));
+            let snapshot = self.members();
+            let services = Vec::from_iter(local_nodes::services(&snapshot));
+            if !member_versions.is_empty() {
+                let version = || env!("CARGO_PKG_VERSION").to_owned();
+                member_versions.extend(services.iter().map(|(_, member)| (member.name.clone(), version())));
+            }
+            member_versions.retain(|name, _| snapshot.members.contains_key(name));
             Daemon::builder()
                 .version(env!("CARGO_PKG_VERSION").to_owned())
                 .config_file(self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)))
@@ -66,6 +74,9 @@ impl Backend for HostHandle {
                     self.registry.directories().iter().filter_map(|it| absolute(it)).collect(),
                 )
                 .member_versions(member_versions)
+                .instances(
+                    services.iter().map(|(name, member)| ((*name).to_owned(), member.name.clone())).collect(),
+                )
                 .build()
         })
     }
@@ -102,8 +113,12 @@ impl Backend for HostHandle {
         Box::pin(self.engine.forget(name))
     }
 
-    fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
-        Box::pin(holds::update_node(self, update))
+    fn update_node(
+        &self,
+        id: LocalId,
+        update: NodeUpdate,
+    ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
+        Box::pin(holds::update_node(self, id, update))
     }
 
     fn instance(&self) -> Option<String> {
@@ -111,7 +126,12 @@ impl Backend for HostHandle {
     }
 
     fn machine_hold(&self) -> Option<String> {
-        self.holds.as_ref()?.machine.reason()
+        self.holds.as_ref()?.reason(&HoldName::Machine)
+    }
+
+    fn hold_files(&self) -> Vec<(HoldName, PathBuf)> {
+        let Some(files) = &self.holds else { return Vec::new() };
+        files.current().into_keys().filter_map(|name| Some((name.clone(), files.path(&name)?))).collect()
     }
 
     fn set_machine_hold(&self, reason: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>> {
@@ -143,6 +163,10 @@ impl Backend for HostHandle {
 
     fn ready(&self) -> Result<Ready, NotReady> {
         self.ready()
+    }
+
+    fn service_ready(&self, service: &NodeName) -> Result<Ready, NotReady> {
+        self.ready_as(Some(service))
     }
 
     fn counters(&self) -> &Counters {

@@ -18,7 +18,7 @@ use tracing::{error, warn};
 
 use super::{
     Host, HostHandle,
-    hold_files::{HoldFiles, HoldPaths},
+    migration::{self, SidecarPaths},
     parts::Parts,
 };
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
     platform,
     reload::{ActiveConfig, ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
-    state::{History, PeersFile, RestoredState, StateError, StoreKey},
+    state::{History, HoldFiles, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
@@ -77,7 +77,7 @@ pub(crate) struct HostBuilder {
     update: NodeUpdate,
     is_unready: bool,
     /// Only a sidecar has them.
-    hold_paths: Option<HoldPaths>,
+    sidecar: Option<SidecarPaths>,
     default_state_directory: Option<PathBuf>,
 }
 
@@ -142,8 +142,8 @@ impl HostBuilder {
     /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
     /// host stops. Only such a host can be held.
     #[must_use]
-    pub(crate) fn sidecar(mut self, hold_paths: HoldPaths) -> Self {
-        self.hold_paths = Some(hold_paths);
+    pub(crate) fn sidecar(mut self, paths: SidecarPaths) -> Self {
+        self.sidecar = Some(paths);
         self
     }
 
@@ -169,9 +169,13 @@ impl HostBuilder {
             resolved.keep_sources(&state.content.sources);
         }
         let engine = bind_engine(&resolved)?;
-        let saved = state.as_ref().and_then(|state| state.content.snapshot.local());
-        let holds = self.hold_paths.map(|paths| HoldFiles::open(paths, saved.map(AsRef::as_ref)));
+        let holds = self.sidecar.as_ref().map(|paths| HoldFiles::open(paths.holds.as_deref()));
         let holds = holds.transpose().map_err(StartError::Thread)?;
+        let mut former_nodes = Vec::new();
+        if let Some((paths, holds)) = self.sidecar.as_ref().zip(holds.as_ref()) {
+            let saved = state.as_ref().map(|state| &state.content.snapshot);
+            former_nodes = migration::import(&resolved.config, &resolved.desired, saved, paths, holds);
+        }
 
         // Continuing the journal uses up its mark of a clean stop, so that comes after the likely errors.
         let (history, restored) = restore(state, members, &resolved)?;
@@ -184,8 +188,8 @@ impl HostBuilder {
             .with_update(self.update)
             .with_ready(!self.is_unready)
             .with_sidecar(holds.is_some())
-            .with_hold(holds.as_ref().and_then(|holds| holds.service.reason()))
-            .with_machine_hold(holds.as_ref().and_then(|holds| holds.machine.reason()))
+            .with_holds(holds.as_ref().map(HoldFiles::current).unwrap_or_default())
+            .with_former_nodes(former_nodes)
             .start(events);
 
         let api_address = servers.api.first().map(Listener::client_address);
@@ -208,6 +212,7 @@ impl HostBuilder {
             engine: engine.handle().clone(),
             hooks: Arc::clone(&hooks),
             readiness: Arc::clone(&handle.readiness),
+            holds: handle.holds.clone(),
         };
         let config = resolved.config.clone();
         let active = Arc::new(ActiveConfig::new(resolved, Arc::clone(&handle.registry), targets));

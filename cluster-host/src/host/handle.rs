@@ -11,23 +11,20 @@ use cluster_client::{Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{Event, NodeName, Snapshot, Start, Subscription};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
-use libcluster_engine::{EngineHandle, UpdateError};
+use libcluster_engine::{EngineHandle, LocalId, UpdateError};
 use tokio::{
     sync::{Mutex, watch},
     time::timeout_at,
 };
 use tracing::{info, warn};
 
-use super::{
-    hold_files::HoldFiles,
-    restart_risks::{self, Findings},
-};
+use super::restart_risks::{self, Findings};
 use crate::{
     api::ApiCounters,
     clock,
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
-    state::{SaveStatus, wait_resync_due},
+    state::{HoldFiles, SaveStatus, wait_resync_due},
     status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready, history::EventIndex},
 };
 
@@ -55,8 +52,6 @@ pub(crate) struct HostHandle {
     pub(super) readiness: Arc<ReadinessCheck>,
     /// `None` in a child process and in the library, which can't be held.
     pub(super) holds: Option<HoldFiles>,
-    /// Taken while a hold is passed between its file and the engine.
-    pub(super) hold_turn: Arc<Mutex<()>>,
     pub(super) started_at: Instant,
     pub(super) counters: Arc<Counters>,
     /// The plugins, if the host has no config file.
@@ -85,7 +80,6 @@ impl HostHandle {
             crashed_after: None,
             state_directory: None,
             holds: None,
-            hold_turn: Arc::default(),
             readiness: Arc::default(),
             started_at: now.instant,
             registry: Arc::default(),
@@ -133,11 +127,16 @@ impl HostHandle {
     /// # Errors
     /// [`NotReady`] lists the conditions that do not hold.
     pub(crate) fn ready(&self) -> Result<Ready, NotReady> {
-        let (snapshot, node, topologies) = (self.members(), self.node(), self.topologies());
+        self.ready_as(self.node().as_ref())
+    }
+
+    /// Does the same with any of the daemon's nodes in the place of its own.
+    pub(super) fn ready_as(&self, node: Option<&NodeName>) -> Result<Ready, NotReady> {
+        let (snapshot, topologies) = (self.members(), self.topologies());
         let is_starting = self.uptime() < FIRST_ANSWER_MAX;
         let inputs = ReadinessInputs {
             snapshot: &snapshot,
-            node: node.as_ref(),
+            node,
             topologies: &topologies,
             without_plugin: &self.engine.topologies_without_plugin(),
             is_starting,
@@ -210,8 +209,17 @@ impl HostHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub(crate) async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        self.update_local(LocalId::Daemon, update).await
+    }
+
+    /// Does the same for any of the daemon's nodes.
+    pub(super) async fn update_local(
+        &self,
+        id: LocalId,
+        update: NodeUpdate,
+    ) -> Result<UpdatedNode, UpdateError> {
         let is_change = update != NodeUpdate::default();
-        let mut updated = self.engine.update_node(update).await?;
+        let mut updated = self.engine.update_local(id, update).await?;
 
         // A client that only reads the node must not wait for the disk.
         if is_change {

@@ -1,28 +1,34 @@
 //! Keeps the holds' files and the controller in step, and makes sure that no hold is taken for saved when it isn't.
 
 use cluster_client::{NodeUpdate, UpdatedNode};
-use libcluster_engine::UpdateError;
+use libcluster_engine::{HoldName, Holds, LocalId, UpdateError};
 use tracing::info;
 
-use super::{HostHandle, hold_files::HoldFiles};
-use crate::state::HoldFile;
+use super::HostHandle;
+use crate::status::holds::hold_name;
 
-/// Applies the changes that the machine's other daemons make.
-pub(crate) async fn follow_machine(host: HostHandle) {
-    let Some(HoldFiles { machine: hold, .. }) = &host.holds else { return };
-    let mut logged = None;
+/// Applies the changes that the machine's other daemons make, and logs all changes.
+pub(crate) async fn follow(host: HostHandle) {
+    let Some(files) = &host.holds else { return };
+    let mut logged = Holds::new();
     loop {
-        let changed = hold.changed();
-        apply(&host, hold).await;
+        let changed = files.changed();
+        files.apply_to(&host.engine).await;
 
-        let reason = hold.reason();
-        if reason != logged {
-            match &reason {
-                Some(reason) => info!(reason, "machine held"),
-                None => info!("machine no longer held"),
+        let holds = files.current();
+        for (name, reason) in holds.iter().filter(|(name, reason)| logged.get(name) != Some(reason)) {
+            match name {
+                HoldName::Machine => info!(reason, "machine held"),
+                HoldName::Instance { service, port } => info!(service, port, reason, "service held"),
             }
         }
-        logged = reason;
+        for name in logged.keys().filter(|name| !holds.contains_key(name)) {
+            match name {
+                HoldName::Machine => info!("machine no longer held"),
+                HoldName::Instance { service, port } => info!(service, port, "service no longer held"),
+            }
+        }
+        logged = holds;
         changed.await;
     }
 }
@@ -32,28 +38,25 @@ pub(super) async fn set_machine(
     host: &HostHandle,
     reason: Option<String>,
 ) -> Result<Option<String>, UpdateError> {
-    let Some(HoldFiles { machine: hold, .. }) = &host.holds else {
+    let Some(files) = &host.holds else {
         let message =
             "this daemon belongs to an application, so it ignores the machine's hold; drain it instead";
         return if reason.is_some() { Err(UpdateError::Invalid(message.to_owned())) } else { Ok(None) };
     };
 
-    hold.set(reason);
-    apply(host, hold).await;
-    Ok(hold.wait_saved().await.err())
+    files.set(HoldName::Machine, reason);
+    files.apply_to(&host.engine).await;
+    Ok(files.wait_saved(&HoldName::Machine).await.err())
 }
 
-async fn apply(host: &HostHandle, hold: &HoldFile) {
-    // The reason is read during the turn, so the last one to reach the controller is the newest.
-    let _turn = host.hold_turn.lock().await;
-    host.engine.set_machine_hold(hold.reason()).await;
-}
-
-/// Updates the local node, and saves a change of its hold.
-pub(super) async fn update_node(host: &HostHandle, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-    let (Some(reason), Some(HoldFiles { service: hold, .. })) = (update.hold.clone(), host.holds.clone())
-    else {
-        return host.update_node(update).await;
+/// Updates a local node, and saves a change of its hold.
+pub(super) async fn update_node(
+    host: &HostHandle,
+    id: LocalId,
+    update: NodeUpdate,
+) -> Result<UpdatedNode, UpdateError> {
+    let (Some(reason), Some(files)) = (update.hold.clone(), host.holds.clone()) else {
+        return host.update_local(id, update).await;
     };
     // The journal has no say in the hold, but the other changes depend on it.
     let needs_journal = update.draining.is_some() || !update.attributes.is_empty();
@@ -61,12 +64,13 @@ pub(super) async fn update_node(host: &HostHandle, update: NodeUpdate) -> Result
     // A client that hangs up must not leave a hold in effect that is never saved.
     let host = host.clone();
     let change = async move {
-        let turn = host.hold_turn.lock().await;
-        let mut updated = host.engine.update_node(update).await?;
-        hold.set(reason);
+        let turn = files.turn().await;
+        let mut updated = host.engine.update_local(id, update).await?;
+        let name = hold_name(&updated.member);
+        files.set(name.clone(), reason);
         drop(turn);
 
-        updated.save_error = hold.wait_saved().await.err();
+        updated.save_error = files.wait_saved(&name).await.err();
         if needs_journal && updated.save_error.is_none() {
             updated.save_error = host.wait_saved().await.err();
         }

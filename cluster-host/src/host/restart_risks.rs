@@ -7,15 +7,15 @@ use std::path::Path;
 use cluster_client::SecretHolder;
 use cluster_core::Snapshot;
 use cluster_sdk::Check;
+use libcluster_engine::HoldName;
 use tokio::task::spawn_blocking;
 
-use super::hold_files::HoldFiles;
 use crate::{
-    config::{self, Config, ConfigErrors, address::DerivedAddress},
+    config::{self, Config, ConfigErrors, ServiceError, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
     resolved::UnusablePlugin,
-    state::StateHealth,
+    state::{HoldFiles, StateHealth},
 };
 
 const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
@@ -47,8 +47,8 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
         ));
     }
 
-    let local = &snapshot.local()?.evidence;
-    let has_changes = local.drain.is_some() || !local.runtime_attributes.is_empty();
+    let mut locals = snapshot.locals().map(|local| &local.evidence);
+    let has_changes = locals.any(|local| local.drain.is_some() || !local.runtime_attributes.is_empty());
     (*health == StateHealth::Off && has_changes).then(|| {
         risk(
             "no state is saved, so a restart would undo the node's drain and runtime attributes",
@@ -60,18 +60,11 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
 /// Finds changes to the holds that a restart would undo.
 pub(super) fn of_holds(holds: &HoldFiles) -> Vec<Check> {
     let mut risks = Vec::new();
-    for (owner, hold) in [("machine", &holds.machine), ("service", &holds.service)] {
-        if let Some(error) = hold.save_error() {
-            risks.push(risk(
-                format!("a restart would undo the last change to the {owner}'s hold: {error}"),
-                "check that the directory's disk has free space, and check its permissions",
-            ));
-        }
-    }
-    if holds.service.is_deleted() {
+    for (name, error) in holds.save_errors() {
+        let owner = if name == HoldName::Machine { "machine" } else { "service" };
         risks.push(risk(
-            "the file of the service's hold was deleted, so a restart would end the hold",
-            "run `hold --instance` again, or cancel the hold",
+            format!("a restart would undo the last change to the {owner}'s hold: {error}"),
+            "check that the directory's disk has free space, and check its permissions",
         ));
     }
     risks
@@ -131,16 +124,29 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
 fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check> {
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
-    let loaded = config::load_service(file, active.service.as_deref(), &platform::variable, None);
+    let loaded = config::load_file(file, &active.services, &platform::variable, None);
     let mut loaded = loaded.map_err(|errors| fails(&ConfigErrors(errors), CHECK_HELP))?;
     // Some warnings depend on what the strategies say about themselves, and asking them again would be expensive.
     for (name, topology) in &mut loaded.config.topologies {
         topology.properties = active.topologies.get(name).map(|it| it.properties.clone()).unwrap_or_default();
     }
-    let warnings = config::warnings(&loaded)
+    let mut warnings: Vec<_> = config::warnings(&loaded)
         .into_iter()
         .map(|warning| Check::warn("config", warning.to_string(), WARNING_HELP))
         .collect();
+    let mut risks = Vec::new();
+    for ServiceError { error, is_running } in &loaded.service_errors {
+        let help = error.help.as_deref().unwrap_or("correct it, and save the file");
+        if *is_running {
+            risks.push(risk(format!("a restart would drop a service: {}", error.without_help()), help));
+        } else {
+            warnings.push(Check::warn(
+                "config",
+                format!("a service isn't running: {}", error.without_help()),
+                help,
+            ));
+        }
+    }
 
     if let Some(DerivedAddress { address, is_fallback: true, file: Some(file), .. }) = loaded.derived_address
     {
@@ -159,15 +165,14 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
     let secrets =
         secrets.map_err(|reason| fails(&reason, "restore the secret, and let the daemon's user read it"))?;
     let is_rotating = secrets.is_some_and(|secrets| secrets.len() > 1);
-    Ok((config, Findings { risks: Vec::new(), is_rotating, warnings }))
+    Ok((config, Findings { risks, is_rotating, warnings }))
 }
 
 /// Returns the secrets that a restart would bring, or `None` if they or the config file can't be read.
 pub(super) async fn secrets_on_disk(reloader: &ConfigReloader) -> Option<Vec<String>> {
     let file = reloader.config.clone();
-    let service = reloader.active.config().await.service;
     let read = move || {
-        let loaded = config::load_service(&file, service.as_deref(), &platform::variable, None).ok()?;
+        let loaded = Config::load(&file, &platform::variable).ok()?;
         loaded.config.failure_detector?.secrets().ok()
     };
     spawn_blocking(read).await.ok()?

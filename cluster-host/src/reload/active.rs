@@ -17,6 +17,7 @@ use crate::{
     config::Config,
     hooks::HookRunner,
     resolved::{ResolvedConfig, UnusablePlugin},
+    state::HoldFiles,
     status::ReadinessCheck,
 };
 
@@ -37,6 +38,8 @@ pub(crate) struct ReloadTargets {
     pub(crate) engine: EngineHandle,
     pub(crate) hooks: Arc<HookRunner>,
     pub(crate) readiness: Arc<ReadinessCheck>,
+    /// `None` if the daemon can't be held.
+    pub(crate) holds: Option<HoldFiles>,
 }
 
 impl ActiveConfig {
@@ -85,8 +88,16 @@ impl ActiveConfig {
         registry: Arc<PluginRegistry>,
         resolved: ResolvedConfig,
     ) -> Result<(), StartError> {
-        let ReloadTargets { engine, hooks, readiness } = &self.targets;
+        let ReloadTargets { engine, hooks, readiness, holds } = &self.targets;
         let ResolvedConfig { config, desired, .. } = &resolved;
+
+        // No service may be announced without its hold, so the holds change first.
+        let mut outdated_holds = Vec::new();
+        if let Some(holds) = holds {
+            let running = self.current.lock().await.1.desired.clone();
+            outdated_holds = holds.carry_over(&running, desired).await;
+            holds.apply_to(engine).await;
+        }
 
         // Nobody may see the new topologies next to the old plugins.
         let mut current = self.current.lock().await;
@@ -95,6 +106,10 @@ impl ActiveConfig {
         readiness.configure(config, desired.attaches());
         *current = (registry, resolved);
         self.replaced.notify_one();
+
+        if let Some(holds) = holds {
+            outdated_holds.into_iter().for_each(|name| holds.set(name, None));
+        }
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! Compares a new configuration with the active one.
 
+use std::collections::BTreeMap;
+
 use cluster_core::{NodeName, TopologyName};
 use libcluster_engine::TopologyChange;
 
@@ -25,19 +27,19 @@ pub(crate) struct ConfigDiff {
     /// Unchanged topologies.
     pub(crate) unchanged: Vec<TopologyName>,
     /// Added, changed and removed hooks.
-    pub(crate) hooks: HookChanges,
+    pub(crate) hooks: NamedChanges,
+    /// The same for services.
+    pub(crate) services: NamedChanges,
     /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
     pub(crate) tables: Vec<&'static str>,
 }
 
-/// The names of the hooks that a new configuration changes.
+/// The names of the hooks or the services that a new configuration changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct HookChanges {
-    /// New hooks.
+pub(crate) struct NamedChanges {
     pub(crate) added: Vec<String>,
-    /// Hooks whose options have changed. They keep their position.
+    /// Those whose options have changed. A hook keeps its position, and a service its drain.
     pub(crate) changed: Vec<String>,
-    /// Removed hooks.
     pub(crate) removed: Vec<String>,
 }
 
@@ -126,14 +128,25 @@ impl ConfigDiff {
         let is_removed = |name: &&TopologyName| !new.config.topologies.contains_key(*name);
         diff.removed = old.config.topologies.keys().filter(is_removed).cloned().collect();
 
-        diff.hooks = HookChanges::between(&old.config.on_event, &new.config.on_event);
+        diff.hooks = NamedChanges::of_hooks(&old.config.on_event, &new.config.on_event);
+        diff.services = NamedChanges::between(&old.config.services, &new.config.services);
         diff.tables = differing(TABLES, &old.config, &new.config);
         Ok(diff)
     }
 
     /// Returns all topologies, grouped by how they changed.
     pub(crate) fn lists(&self) -> [(&'static str, &[TopologyName]); 6] {
-        let Self { added, changed, restarted, adjusted, removed, unchanged, hooks: _, tables: _ } = self;
+        let Self {
+            added,
+            changed,
+            restarted,
+            adjusted,
+            removed,
+            unchanged,
+            hooks: _,
+            services: _,
+            tables: _,
+        } = self;
         [
             ("added", added),
             ("changed", changed),
@@ -145,20 +158,23 @@ impl ConfigDiff {
     }
 }
 
-impl HookChanges {
+impl NamedChanges {
     /// Compares two lists of hooks.
-    pub(crate) fn between(old: &[HookConfig], new: &[HookConfig]) -> Self {
-        let find = |hooks: &[HookConfig], name: &str| hooks.iter().find(|hook| hook.name == name).cloned();
+    pub(crate) fn of_hooks(old: &[HookConfig], new: &[HookConfig]) -> Self {
+        let [old, new] = [old, new].map(|hooks| hooks.iter().map(|hook| (hook.name.clone(), hook)).collect());
+        Self::between(&old, &new)
+    }
+
+    fn between<T: PartialEq>(old: &BTreeMap<String, T>, new: &BTreeMap<String, T>) -> Self {
         let mut changes = Self::default();
-        for hook in new {
-            match find(old, &hook.name) {
-                None => changes.added.push(hook.name.clone()),
-                Some(previous) if previous != *hook => changes.changed.push(hook.name.clone()),
+        for (name, options) in new {
+            match old.get(name) {
+                None => changes.added.push(name.clone()),
+                Some(previous) if previous != options => changes.changed.push(name.clone()),
                 Some(_) => {}
             }
         }
-        let removed = old.iter().filter(|hook| find(new, &hook.name).is_none());
-        changes.removed = removed.map(|hook| hook.name.clone()).collect();
+        changes.removed = old.keys().filter(|name| !new.contains_key(*name)).cloned().collect();
         changes
     }
 

@@ -88,7 +88,7 @@ pub(crate) async fn wait_resync_due(log: &EventLog, last_saved: u64, started_at:
 /// Whether an event takes another member out of service.
 fn needs_failover(event: &Event) -> bool {
     match &event.member {
-        Some(member) if member.is_self => false,
+        Some(member) if member.is_local() => false,
         Some(member) => event.kind == EventKind::NodeDown || member.state == MemberState::Leaving,
         None => event.kind == EventKind::NodeLeft,
     }

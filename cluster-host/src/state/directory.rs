@@ -16,7 +16,7 @@ use tracing::warn;
 use super::StateError;
 use crate::io::retry;
 
-const JOURNAL: &str = "journal";
+pub(super) const JOURNAL: &str = "journal";
 const LOCK: &str = "lock";
 pub(super) const DIRECTORY_MODE: u32 = 0o700;
 pub(super) const FILE_MODE: u32 = 0o600;
@@ -83,4 +83,10 @@ impl StateDirectory {
 /// and the saver will report that it can't write. Returns `None` if there is nothing to read.
 fn open_read_only(directory: &Path) -> Option<File> {
     File::open(directory.join(LOCK)).or_else(|_missing| File::open(directory.join(JOURNAL))).ok()
+}
+
+/// Returns where a daemon saves its state unless the configuration says otherwise. Each node gets its own directory in `home`, so
+/// that several daemons can run on one machine.
+pub(crate) fn default_directory(home: &Path, cluster: &str, node: &str) -> PathBuf {
+    home.join(format!("{cluster}-{node}").replace('/', "_"))
 }

@@ -19,7 +19,7 @@ use tracing::warn;
 use super::{
     Sources, StateError,
     crashes::Crashes,
-    directory::StateDirectory,
+    directory::{JOURNAL, StateDirectory},
     record::{self, Entry, FORMAT, Header, StoreKey},
     restore::Interner,
 };
@@ -136,6 +136,20 @@ fn check_key(header: &Header, key: &StoreKey, path: &Path) -> Result<(), StateEr
 }
 
 impl Content {
+    /// Reads another daemon's journal, without locking or changing anything. Returns `None` if there is none for this key.
+    pub(crate) fn of_other_daemon(directory: &Path, key: &StoreKey) -> Option<Self> {
+        let mut file = BufReader::new(File::open(directory.join(JOURNAL)).ok()?.take(FILE_BYTES_MAX));
+        let mut line = Vec::new();
+        file.read_until(b'\n', &mut line).ok()?;
+        let header = record::parse::<Header>(&line).filter(|header| header.format <= FORMAT)?;
+        check_key(&header, key, directory).ok()?;
+
+        let mut content = Self::default();
+        content.apply_header(header, key);
+        let _damaged = content.read_entries(file, key);
+        Some(content)
+    }
+
     fn unreadable(reason: String) -> Self {
         Self { damage: Some(reason), ..Self::default() }
     }

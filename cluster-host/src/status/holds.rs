@@ -1,14 +1,16 @@
-//! The holds and the drain that keep the local node out of service, and how to end each of them.
+//! The holds and the drains that keep the local nodes out of service, and how to end each of them.
+
+use std::path::PathBuf;
 
 use cluster_client::Holds;
 use cluster_core::{MAINTENANCE_ATTRIBUTE, Member, SERVICE_ATTRIBUTE, Snapshot};
 use cluster_sdk::Check;
+use libcluster_engine::HoldName;
 
 use crate::text::prefixed;
 
-/// Combines the machine's hold with the local node's own hold and drain.
-pub(crate) fn current(machine: Option<String>, snapshot: &Snapshot) -> Holds {
-    let node = snapshot.local();
+/// Combines the machine's hold with a local node's own hold and drain.
+pub(crate) fn current(machine: Option<String>, node: Option<&Member>) -> Holds {
     let service = node
         .filter(|it| it.evidence.held)
         .map(|it| it.attributes.get(MAINTENANCE_ATTRIBUTE).unwrap_or_default());
@@ -17,6 +19,15 @@ pub(crate) fn current(machine: Option<String>, snapshot: &Snapshot) -> Holds {
         .service(service.map(str::to_owned))
         .draining(node.is_some_and(|it| it.evidence.drain.is_some()))
         .build()
+}
+
+/// Returns the name of a local node's own hold. That only depends on what the node says about itself, and not on a list.
+pub(crate) fn hold_name(node: &Member) -> HoldName {
+    let origins = node.evidence.origins.as_deref();
+    let has_own_service =
+        origins.is_none_or(|it| it.own_attributes.iter().any(|key| key == SERVICE_ATTRIBUTE));
+    let service = if has_own_service { node.attributes.get(SERVICE_ATTRIBUTE) } else { None };
+    HoldName::of_node(&node.name, service, origins.map_or(&node.addresses, |it| &it.own_addresses))
 }
 
 /// Returns a warning for each of the three that applies. All daemons have the same one about their machine.
@@ -47,6 +58,26 @@ pub(crate) fn warnings(holds: &Holds, node: Option<&Member>, instance: Option<&s
             format!("{} is draining", node.name),
             cancel_help("drain", instance),
         ));
+    }
+    warnings
+}
+
+/// Warns about the holds that cover no member on this machine, because their service was removed or has another port now.
+pub(crate) fn unused(
+    files: Vec<(HoldName, PathBuf)>,
+    snapshot: &Snapshot,
+    is_nearby: impl Fn(&Member) -> bool,
+) -> Vec<Check> {
+    let mut warnings = Vec::new();
+    for (name, file) in files {
+        let HoldName::Instance { service, port } = &name else { continue };
+        // A member that is held is leaving, and it may belong to another of the machine's daemons.
+        let held = snapshot.members.not_up().into_iter().filter(|member| is_nearby(member));
+        if !held.chain(snapshot.locals()).any(|member| hold_name(member) == name) {
+            let details = format!("{service} at {port} is held, but this daemon knows of no such instance");
+            let help = format!("it will be held if it returns; otherwise, delete {}", file.display());
+            warnings.push(Check::warn("hold", details, help));
+        }
     }
     warnings
 }

@@ -86,7 +86,7 @@ impl fmt::Display for Ready {
 impl ReadinessCheck {
     /// Applies a configuration's conditions. If they haven't changed, a host that was ready stays ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
-        let has_node = config.node.is_some() || expects_node;
+        let has_node = config.own_node().is_some() || expects_node;
         let mut state = self.state.lock();
         if state.config != config.ready {
             state.config = config.ready.clone();
@@ -125,7 +125,7 @@ impl ReadinessCheck {
         let mut reasons = Vec::new();
         match local {
             Some(local) if local.is_up() => {}
-            Some(_) if snapshot.is_local_serving() => members_up += 1,
+            Some(local) if local.is_self && snapshot.is_local_serving() => members_up += 1,
             _ if state.has_node => reasons.push(node_problem(local.map(AsRef::as_ref)).to_owned()),
             _ => {}
         }

@@ -46,7 +46,8 @@ pub enum Address {
 #[error("{0:?} is not a valid API address: use unix:PATH, http://HOST:PORT or https://HOST:PORT")]
 pub struct AddressError(String);
 
-/// Identifies one of several daemons on a machine, such as `api` for the systemd unit `cluster-host@api`.
+/// Identifies one of a daemon's services, or one of several daemons on a machine, such as `api` for the systemd unit
+/// `cluster-host@api`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance(String);
 

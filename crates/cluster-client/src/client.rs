@@ -36,6 +36,8 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Client {
     http: HttpClient,
+    /// The service that the requests about the local node mean.
+    service: Option<Instance>,
 }
 
 impl Default for Client {
@@ -59,7 +61,30 @@ impl Client {
     /// Creates a client for the daemon at `address`, without connecting yet.
     #[must_use]
     pub fn new(address: Address) -> Self {
-        Self { http: HttpClient::new(address) }
+        Self { http: HttpClient::new(address), service: None }
+    }
+
+    /// Makes [`update_node`](Self::update_node), [`holds`](Self::holds) and [`ready`](Self::ready) concern one of the
+    /// daemon's services, instead of its own node. They fail with status 404 if it has no such instance.
+    #[must_use]
+    pub fn with_instance(self, instance: Instance) -> Self {
+        Self { service: Some(instance), ..self }
+    }
+
+    /// Adds the selected service to a path.
+    fn about_node(&self, path: &str) -> String {
+        self.service
+            .as_ref()
+            .map_or_else(|| path.to_owned(), |instance| format!("{path}?instance={instance}"))
+    }
+
+    /// Asks whether the local node is ready, and returns the daemon's one-line answer.
+    ///
+    /// # Errors
+    /// Fails with status 503 if it isn't. For other errors, see [`ErrorKind`].
+    pub async fn ready(&self) -> Result<String, Error> {
+        let response = self.get(&self.about_node("/ready")).await?;
+        Ok(String::from_utf8_lossy(response.bytes()).trim_end().to_owned())
     }
 
     /// Sends a token with each request. A byte order mark and white space around it are dropped, so you can pass a
@@ -136,7 +161,10 @@ impl Client {
     /// Fails with status 400 if the attributes are invalid or too many, and with 409 if the daemon has no node. Either
     /// way, nothing changes. For other errors, see [`ErrorKind`].
     pub async fn update_node(&self, update: &NodeUpdate) -> Result<UpdatedNode, Error> {
-        self.http.send(Method::PATCH, "/v1/node", Some(&serde_json::json!(update))).await?.json()
+        self.http
+            .send(Method::PATCH, &self.about_node("/v1/node"), Some(&serde_json::json!(update)))
+            .await?
+            .json()
     }
 
     /// Returns the machine's hold, and the local node's hold and drain.
@@ -144,7 +172,7 @@ impl Client {
     /// # Errors
     /// See [`ErrorKind`].
     pub async fn holds(&self) -> Result<Holds, Error> {
-        self.http.send(Method::GET, "/v1/holds", None).await?.json()
+        self.http.send(Method::GET, &self.about_node("/v1/holds"), None).await?.json()
     }
 
     /// Holds all services on the daemon's machine for a reason, or cancels that hold with `None`.

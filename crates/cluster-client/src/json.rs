@@ -115,6 +115,10 @@ pub struct Daemon {
     /// Versions of the daemons that answer the failure detector, and of the local one, by node. Empty without a failure
     /// detector.
     pub member_versions: BTreeMap<NodeName, String>,
+    /// The nodes of its services, by the names that `instance` selects them with. It is absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[builder(default)]
+    pub instances: BTreeMap<String, NodeName>,
 }
 
 /// Response of `/v1/topologies`.
@@ -178,9 +182,9 @@ pub struct Topology {
 pub struct Holds {
     /// Why the machine is held; null if it isn't.
     pub machine: Option<String>,
-    /// Why this daemon's service is held; null if it isn't.
+    /// Why the selected node is held by itself; null if it isn't.
     pub service: Option<String>,
-    /// Whether this daemon's service is drained.
+    /// Whether the selected node is drained.
     pub draining: bool,
     /// Why the change to the machine's hold isn't saved. Until it is, it only affects this daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -346,6 +350,14 @@ pub struct Reload {
     pub topologies: BTreeMap<String, Vec<TopologyName>>,
     /// Hooks by change: `added`, `changed` or `removed`.
     pub hooks: BTreeMap<String, Vec<String>>,
+    /// Services by change: `added`, `changed` or `removed`. It is absent if none has changed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[builder(default)]
+    pub services: BTreeMap<String, Vec<String>>,
+    /// Errors in services' tables or files. Those services stay as they were. It is absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[builder(default)]
+    pub service_errors: Vec<String>,
     /// Other tables that have changed: `node`, `failure_detector`, `plugins` or `ready`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<String>,

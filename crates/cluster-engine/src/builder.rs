@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_core::NodeUpdate;
+use cluster_core::{Member, NodeUpdate};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument as _, info};
 
@@ -13,6 +13,7 @@ use crate::{
     desired::{DesiredState, Sources},
     driver::{DetectorIo, Doorbell, Driver, Sockets},
     error::StartError,
+    holds::Holds,
     net::Interfaces,
     platform::Alarm,
     runtime_thread::RuntimeThread,
@@ -116,17 +117,17 @@ impl EngineBuilder {
         self
     }
 
-    /// Sets the node's own hold, which the caller keeps across restarts because it outlasts the node's name and its log.
+    /// Sets the [holds](EngineHandle::set_holds) that the nodes start with.
     #[must_use]
-    pub fn with_hold(mut self, hold: Option<String>) -> Self {
-        self.node.hold = hold;
+    pub fn with_holds(mut self, holds: Holds) -> Self {
+        self.node.holds = holds;
         self
     }
 
-    /// Sets the [machine's hold](EngineHandle::set_machine_hold) that the node starts with.
+    /// Lets services continue from members that other daemons have saved as their own nodes, since the machine booted.
     #[must_use]
-    pub fn with_machine_hold(mut self, machine_hold: Option<String>) -> Self {
-        self.node.machine_hold = machine_hold;
+    pub fn with_former_nodes(mut self, members: Vec<Arc<Member>>) -> Self {
+        self.node.former_nodes = members;
         self
     }
 

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_core::{Address, NodeName, TopologyName};
+use cluster_core::{Address, NodeName, SERVICE_ATTRIBUTE, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_types::{LocalNode, Secret};
 
@@ -27,9 +27,11 @@ pub use self::{
 use crate::{
     check::HealthCheck,
     error::StartError,
+    holds::HoldName,
     identity::Identity,
     limits::{
-        ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, attribute_error, description_bytes, is_cluster_name,
+        ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICES_MAX, attribute_error, description_bytes,
+        is_cluster_name,
     },
     roles::RoleChecks,
 };
@@ -41,6 +43,9 @@ pub struct DesiredState {
     pub cluster: String,
     /// The local node. Without one, the engine only watches the members, unless a connector reports a node.
     pub node: Option<DesiredNode>,
+    /// The further nodes that the daemon runs, each under the name that an operator selects it by. They need the failure
+    /// detector and a local node, which answers for them.
+    pub services: BTreeMap<Arc<str>, DesiredNode>,
     /// Whether the local node tells the others that it takes Erlang connections.
     pub takes_erlang: bool,
     /// The failure detector, if there is one.
@@ -51,10 +56,10 @@ pub struct DesiredState {
     pub connectors: Vec<DesiredConnector>,
 }
 
-/// The local node, before any changes at run time.
+/// The local node or a service, before any changes at run time.
 #[derive(Debug, Clone)]
 pub struct DesiredNode {
-    /// The node's name, which only a restart can change.
+    /// The node's name. Only a restart can change that of the local node.
     pub name: NodeName,
     /// The application's addresses, each a host with an optional port.
     pub addresses: Vec<String>,
@@ -130,13 +135,8 @@ impl DesiredState {
 
     /// Returns the local node as strategies and connectors see it.
     pub fn local_node(&self) -> LocalNode {
-        let mut local = LocalNode::default().with_cluster(self.cluster.clone());
-        if let Some(node) = &self.node {
-            local.name = Some(node.name.clone());
-            local.addresses.clone_from(&node.addresses);
-            local.attributes.clone_from(&node.attributes);
-            local.interface = node.interface;
-        }
+        let local = self.node.as_ref().map(DesiredNode::local_node).unwrap_or_default();
+        let mut local = local.with_cluster(self.cluster.clone());
         if let Some(detector) = &self.detector {
             local.detector_port = Some(detector.port.get());
             if let Some(address) = detector.advertise {
@@ -159,6 +159,7 @@ impl DesiredState {
         if let Some(node) = &self.node {
             node.validate()?;
         }
+        self.validate_services()?;
 
         if let Some(detector) = &self.detector {
             detector.validate()?;
@@ -193,15 +194,40 @@ impl DesiredState {
         Ok(())
     }
 
+    fn validate_services(&self) -> Result<(), StartError> {
+        if !self.services.is_empty() && (self.node.is_none() || self.detector.is_none()) {
+            return Err(StartError::invalid("services", "they need a local node and the failure detector"));
+        }
+        if self.services.len() > SERVICES_MAX {
+            return Err(StartError::invalid("services", format!("the limit is {SERVICES_MAX}; remove some")));
+        }
+
+        let mut names = BTreeSet::from_iter(self.node.iter().map(|node| &node.name));
+        for (instance, service) in &self.services {
+            service.validate()?;
+            let invalid = |problem: &str| Err(StartError::invalid(format!("service {instance}"), problem));
+            let is_unique = names.insert(&service.name);
+            if !is_unique {
+                return invalid("another node has the same name; rename one");
+            }
+            if description_bytes(&service.local_node()) > DESCRIPTION_BYTES_MAX {
+                return invalid("its name, addresses and attributes are too long; shorten them");
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a running engine can switch to `next`.
     pub(crate) fn can_become(&self, next: &Self) -> Result<(), StartError> {
         next.validate()?;
 
         let [detector, next_detector] =
             [self, next].map(|it| it.detector.as_ref().map(DetectorOptions::fixed_options));
+        // A watcher gets a node along with its first service.
+        let gains_node = self.node.is_none() && !next.services.is_empty();
         let setting = if self.cluster != next.cluster {
             "cluster name"
-        } else if self.local_node().name != next.local_node().name {
+        } else if self.local_node().name != next.local_node().name && !gains_node {
             "node name"
         } else if detector != next_detector {
             "failure detector"
@@ -213,6 +239,28 @@ impl DesiredState {
 }
 
 impl DesiredNode {
+    /// Returns the name of the node's own hold.
+    pub fn hold_name(&self) -> HoldName {
+        HoldName::of_node(
+            &self.name,
+            self.attributes.get(SERVICE_ATTRIBUTE).map(String::as_str),
+            &self.addresses,
+        )
+    }
+
+    pub(crate) fn local_node(&self) -> LocalNode {
+        let mut local = LocalNode::default().with_name(Some(self.name.clone()));
+        local.addresses.clone_from(&self.addresses);
+        local.attributes.clone_from(&self.attributes);
+        local.interface = self.interface;
+        local
+    }
+
+    /// Whether a check keeps track of the application, so that the node can stay up while its daemon restarts.
+    pub(crate) fn outlives_daemon(&self) -> bool {
+        self.is_checked() || !self.roles.is_empty()
+    }
+
     /// Whether a health check decides if the node is up.
     pub(crate) fn is_checked(&self) -> bool {
         self.check.as_ref().is_some_and(|check| check.decides_health())

@@ -24,7 +24,7 @@ use tokio::{
     time::timeout,
 };
 
-use self::checks::{Checker, RoleChecker};
+use self::checks::{Checkers, RoleCheckers};
 pub(crate) use self::detector::DetectorIo;
 pub use self::{
     paths::test_paths,
@@ -33,6 +33,7 @@ pub use self::{
 use crate::{
     clock,
     controller::{Command, Controller, DetectorInput, Input, Output, Stop},
+    local_id::LocalId,
     net::Interfaces,
     platform::Alarm,
     writer::EventWriter,
@@ -54,9 +55,9 @@ pub(crate) struct Driver {
     ready: watch::Receiver<bool>,
     /// `None` without a failure detector, and once its port is closed.
     detector: Option<DetectorIo>,
-    checker: Option<Checker>,
-    role_checker: Option<RoleChecker>,
-    last_check: JoinSet<bool>,
+    checkers: Checkers,
+    role_checkers: RoleCheckers,
+    last_checks: JoinSet<(LocalId, bool)>,
     /// The last write of the peers. It's a task, so that the goodbye doesn't wait for the disk.
     last_save: JoinSet<()>,
     /// When to read this machine's addresses again. That isn't worth waking up for.
@@ -97,9 +98,9 @@ impl Driver {
             alarm,
             ready,
             detector,
-            checker: None,
-            role_checker: None,
-            last_check: JoinSet::new(),
+            checkers: Checkers::default(),
+            role_checkers: RoleCheckers::default(),
+            last_checks: JoinSet::new(),
             last_save: JoinSet::new(),
             interfaces_due: clock::now().instant + INTERFACES_INTERVAL,
             has_stopped: false,
@@ -134,9 +135,9 @@ impl Driver {
                 Some(command) = commands.recv(), if is_running => self.handle(Input::Command(command)),
                 // `flush` reads the new value.
                 Ok(()) = self.ready.changed() => self.ready.mark_changed(),
-                Some(event) = async { self.checker.as_mut()?.next().await } => self.handle(Input::Check(event)),
-                Some(passed) = self.last_check.join_next() => self.handle(Input::LastCheck(passed.unwrap_or(false))),
-                turn = roles_or_network(&mut self.role_checker, &mut self.detector, deadline) => match turn {
+                Some(input) = self.checkers.next() => self.handle(input),
+                Some(Ok((id, passed))) = self.last_checks.join_next() => self.handle(Input::LastCheck(id, passed)),
+                turn = roles_or_network(&mut self.role_checkers, &mut self.detector, deadline) => match turn {
                     Either::Left(input) => self.handle(input),
                     Either::Right(result) => should_yield = self.receive(result),
                 },
@@ -204,19 +205,15 @@ impl Driver {
             Output::Publish(events, snapshot) => self.events.publish(events, snapshot),
             Output::PublishRestored(snapshot) => self.events.publish_restored(snapshot),
             Output::SaveSources(sources) => self.events.set_sources(&sources),
-            Output::RunCheck(check, application) => self.checker = Some(Checker::start(&*check, application)),
-            Output::UpdateCheck(application) => {
-                if let Some(checker) = &self.checker {
-                    checker.set_draining(application);
-                }
+            Output::RunCheck(id, check, application) => self.checkers.start(id, &*check, application),
+            Output::UpdateCheck(id, application) => self.checkers.set_draining(&id, application),
+            Output::StopCheck(id) => self.checkers.stop(&id),
+            Output::RunLastCheck(id, check) => {
+                // The controller waits for every result, so even a check that panics needs one.
+                let passes = tokio::spawn(async move { check.passes_last_check().await });
+                self.last_checks.spawn(async move { (id, passes.await.unwrap_or(false)) });
             }
-            Output::StopCheck => self.checker = None,
-            Output::RunLastCheck(check) => {
-                self.last_check.spawn(async move { check.passes_last_check().await });
-            }
-            Output::RunRoleChecks(checks, held) => {
-                self.role_checker = (!checks.is_empty()).then(|| RoleChecker::start(&checks, &held));
-            }
+            Output::RunRoleChecks(id, checks, active) => self.role_checkers.start(id, &checks, &active),
             Output::Detector(output) => {
                 if let Some(detector) = &mut self.detector {
                     detector.execute(output, &self.controller);
@@ -240,7 +237,7 @@ impl Driver {
 /// The roles have priority. After the daemon was paused, it must withdraw them first, or the detector would answer the
 /// queued pings with roles that may have moved.
 async fn roles_or_network(
-    roles: &mut Option<RoleChecker>,
+    roles: &mut RoleCheckers,
     detector: &mut Option<DetectorIo>,
     deadline: impl Future<Output = ()>,
 ) -> Either<Input<'static>, Option<DetectorInput<'static>>> {
@@ -252,7 +249,7 @@ async fn roles_or_network(
     };
     tokio::select! {
         biased;
-        Some(input) = async { roles.as_mut()?.next().await } => Either::Left(input),
+        Some(input) = roles.next() => Either::Left(input),
         result = network_or_deadline => Either::Right(result),
     }
 }

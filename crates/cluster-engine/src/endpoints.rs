@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster_core::{Endpoint, Endpoints, EventLog, Instances, Selected, ServiceQuery, Snapshot, Unknown};
+use cluster_core::{
+    Endpoint, Endpoints, EventLog, Instances, Selected, ServiceQuery, Snapshot, Unknown, host_and_port,
+    named_port, with_port,
+};
 use futures_util::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -192,12 +195,16 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
     let selected = Selected::for_query(snapshot, query, now)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
         let address = addresses.into_iter().next()?;
+        let address = match &query.port {
+            Some(name) => with_port(host_and_port(address).0, named_port(&member.attributes, name)?),
+            None => address.to_owned(),
+        };
         Some(
             Endpoint::builder()
                 .node(member.name.clone())
                 .is_self(member.is_self)
                 .incarnation(member.incarnation)
-                .address(address.to_owned())
+                .address(address)
                 .attributes(member.attributes.clone())
                 .build(),
         )

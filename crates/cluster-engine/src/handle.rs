@@ -21,6 +21,8 @@ use crate::{
     desired::DesiredState,
     endpoints::{EndpointUpdate, Followers, current_endpoints},
     error::StartError,
+    holds::Holds,
+    local_id::LocalId,
     status::{SharedStatus, TopologyStats},
 };
 
@@ -146,15 +148,23 @@ impl EngineHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        self.update_local(LocalId::Daemon, update).await
+    }
+
+    /// Like [`Self::update_node`], for any of the daemon's nodes.
+    ///
+    /// # Errors
+    /// Returns an [`UpdateError`], in which case nothing has changed.
+    pub async fn update_local(&self, id: LocalId, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
         let _turn = self.change_turn.lock().await;
 
         // The application may restart as soon as we answer, so its sockets have to be on record by then.
-        let check = self.status.check.lock().clone();
+        let check = self.status.check(&id);
         let sockets = match check {
             Some(check) if update.draining == Some(true) => check.listening_sockets(),
             _ => None,
         };
-        let updated = self.request(|answer| Command::UpdateNode { update, sockets, answer }).await;
+        let updated = self.request(|answer| Command::UpdateNode { id, update, sockets, answer }).await;
         self.wait_published().await;
         updated.unwrap_or(Err(UpdateError::Stopping))
     }
@@ -164,10 +174,10 @@ impl EngineHandle {
         self.ready.send_replace(is_ready);
     }
 
-    /// Sets why the whole machine is out of service, or that it isn't. The caller has to keep that across restarts.
-    pub async fn set_machine_hold(&self, reason: Option<String>) {
+    /// Replaces the machine's holds. The caller has to keep them across restarts, including those from [`Self::update_local`].
+    pub async fn set_holds(&self, holds: Holds) {
         let _turn = self.change_turn.lock().await;
-        let _stopped = self.commands.send(Command::SetMachineHold(reason)).await;
+        let _stopped = self.commands.send(Command::SetHolds(holds)).await;
         self.wait_published().await;
     }
 

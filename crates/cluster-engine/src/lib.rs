@@ -26,8 +26,10 @@ mod endpoints;
 mod error;
 mod fitness;
 mod handle;
+mod holds;
 mod identity;
 pub mod limits;
+mod local_id;
 pub mod net;
 mod platform;
 mod restart;
@@ -45,8 +47,8 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop, UNSUPPORTED_HELP,
-        UNWATCHED_HELP, UpdateError, seed_addresses,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop,
+        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, seed_addresses,
     },
     counters::{Counters, Tally},
     demand::Demand,
@@ -59,7 +61,9 @@ pub use self::{
     endpoints::{EndpointUpdate, current_endpoints},
     error::StartError,
     handle::EngineHandle,
+    holds::{HoldName, Holds},
     identity::Identity,
+    local_id::LocalId,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},
     roles::{RoleCheck, RoleChecks, RoleResult},

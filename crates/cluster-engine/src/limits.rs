@@ -4,7 +4,7 @@
 
 use std::{num::NonZeroU16, time::Duration};
 
-use cluster_core::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE};
+use cluster_core::{DAEMON_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE};
 use cluster_types::LocalNode;
 
 /// Suggested fix for a [`role_like_tag`].
@@ -20,6 +20,8 @@ pub const ATTRIBUTES_MAX: usize = 64;
 pub const ATTRIBUTE_BYTES_MAX: usize = 1024;
 /// The maximum number of addresses.
 pub const ADDRESSES_MAX: usize = cluster_detector::ADDRESSES_MAX;
+/// The maximum number of a daemon's services.
+pub const SERVICES_MAX: usize = cluster_detector::SERVICES_MAX;
 
 /// The failure detector's default port. It's close to Serf's port, and below the ephemeral range that kernels use.
 pub const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
@@ -53,6 +55,8 @@ pub fn attribute_error(key: &str, value: &str) -> Option<String> {
         Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
     } else if key == MAINTENANCE_ATTRIBUTE {
         Some("the daemon sets this attribute; use 'cluster-host hold'".to_owned())
+    } else if key == DAEMON_ATTRIBUTE {
+        Some("the daemon sets this attribute for each of its services; use another key".to_owned())
     } else {
         (value.len() > ATTRIBUTE_BYTES_MAX)
             .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))

@@ -13,6 +13,7 @@ use crate::{
     check::HealthCheck,
     desired::{DesiredTopology, ResolvedPlugin},
     fitness::Fitness,
+    local_id::LocalId,
 };
 
 /// The maximum number of counters per topology.
@@ -25,8 +26,8 @@ pub(crate) struct SharedStatus {
     fitness: Mutex<Vec<(TopologyName, Fitness)>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
-    /// The application's current health check.
-    pub(crate) check: Mutex<Option<Arc<dyn HealthCheck>>>,
+    /// Each local node's current health check.
+    checks: Mutex<BTreeMap<LocalId, Arc<dyn HealthCheck>>>,
 }
 
 /// What runs a topology, and how that has gone so far.
@@ -110,6 +111,18 @@ impl SharedStatus {
     /// Returns the local node's name, if known.
     pub(crate) fn node(&self) -> Option<NodeName> {
         self.node.lock().clone()
+    }
+
+    pub(crate) fn set_check(&self, id: &LocalId, check: Option<Arc<dyn HealthCheck>>) {
+        let mut checks = self.checks.lock();
+        match check {
+            Some(check) => checks.insert(id.clone(), check),
+            None => checks.remove(id),
+        };
+    }
+
+    pub(crate) fn check(&self, id: &LocalId) -> Option<Arc<dyn HealthCheck>> {
+        self.checks.lock().get(id).cloned()
     }
 
     /// Records the time of a report.

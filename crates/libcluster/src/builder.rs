@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
+use cluster_core::{
+    Node, NodeName, PORT_NAME_HELP, SERVICE_ATTRIBUTE, Snapshot, TopologyName, is_port_name, port_attribute,
+};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_types::{Secret, plugin::Configured};
 use libcluster_engine::{
@@ -46,6 +48,7 @@ pub struct ClusterBuilder {
     address: Option<IpAddr>,
     interface: Option<String>,
     attributes: BTreeMap<String, String>,
+    named_ports: BTreeMap<String, u16>,
     bind: Option<SocketAddr>,
     advertise: Option<SocketAddr>,
     timeout: Duration,
@@ -71,6 +74,7 @@ impl Cluster {
             address: None,
             interface: None,
             attributes: BTreeMap::new(),
+            named_ports: BTreeMap::new(),
             bind: None,
             advertise: None,
             timeout: TIMEOUT_DEFAULT,
@@ -119,9 +123,17 @@ impl ClusterBuilder {
     /// Adds an attribute that the other nodes see, such as a zone or a version.
     ///
     /// A node has room for 64 of them, and for 700 bytes together with its name and address, because it has to fit in one
-    /// datagram. The keys `service`, `roles`, `maintenance` and `failure_detector` are reserved.
+    /// datagram. The keys `service`, `roles`, `maintenance`, `daemon_node` and `failure_detector` are reserved.
     pub fn attribute(mut self, key: &str, value: &str) -> Self {
         self.attributes.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Adds a further port, such as `metrics`, which clients ask for with [`ServiceQuery::with_port`](crate::ServiceQuery::with_port).
+    ///
+    /// It's the attribute `port.NAME`. The name has letters, digits, `-` and `_`, and isn't a number.
+    pub fn named_port(mut self, name: &str, port: u16) -> Self {
+        self.named_ports.insert(name.to_owned(), port);
         self
     }
 
@@ -240,6 +252,7 @@ impl ClusterBuilder {
             detector: Some(self.detector(public)),
             cluster: self.cluster,
             node: Some(node),
+            services: BTreeMap::new(),
             takes_erlang: false,
             topologies: BTreeMap::new(),
             connectors: Vec::new(),
@@ -387,6 +400,14 @@ impl ClusterBuilder {
         }
 
         let mut attributes = self.attributes.clone();
+        for (name, port) in &self.named_ports {
+            if !is_port_name(name) || *port == 0 {
+                let problem = format!("give it a number other than 0, and in its name, {PORT_NAME_HELP}");
+                return Err(StartError::invalid(format!("port {name:?}"), problem));
+            }
+            attributes.insert(port_attribute(name), port.to_string());
+        }
+
         let hosts = announced_addresses(&InterfaceAddress::all(), self.interface.as_deref(), address);
         let mut addresses = Vec::from_iter(hosts.iter().map(ToString::to_string));
         let mut basename = DEFAULT_BASENAME;

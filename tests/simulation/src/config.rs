@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Allow, Backoff, NodeName, TopologyName};
+use cluster_core::{Allow, Backoff, NodeName, SERVICE_ATTRIBUTE, TopologyName};
 use cluster_sdk::{ExportKind, LocalNode, Secret, serde_json::json};
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
@@ -33,6 +33,10 @@ pub(crate) struct Config {
     pub(crate) options: Options,
     pub(crate) name: NodeName,
     pub(crate) address: Ipv4Addr,
+    /// The numbers of its services. See [`service_name`].
+    pub(crate) services: BTreeSet<usize>,
+    /// The host in their names.
+    pub(crate) service_host: Ipv4Addr,
     /// How often the options of the strategies that announce the node have been edited.
     pub(crate) edits: u32,
 }
@@ -40,6 +44,17 @@ pub(crate) struct Config {
 /// Stands for the application's health check. The simulation passes its results to the controller.
 #[derive(Debug)]
 struct Check;
+
+/// Returns the name that selects a service, which is also its service.
+pub(crate) fn service_instance(index: usize) -> Arc<str> {
+    format!("service{index}").into()
+}
+
+/// Returns the node name of a machine's service.
+pub(crate) fn service_name(address: Ipv4Addr, index: usize) -> NodeName {
+    let name = format!("{}@{address}", service_instance(index));
+    NodeName::try_new(&name).unwrap_or_else(|error| panic!("{error}"))
+}
 
 impl Config {
     pub(crate) fn desired(&self, plugins: &Queue) -> DesiredState {
@@ -68,6 +83,11 @@ impl Config {
         DesiredState {
             cluster: "shop".to_owned(),
             node: self.node(),
+            services: self
+                .services
+                .iter()
+                .map(|index| (service_instance(*index), self.service(*index)))
+                .collect(),
             takes_erlang: false,
             detector: options.detects.then(detector),
             connectors: Vec::from_iter(
@@ -87,6 +107,17 @@ impl Config {
             check: Some(Arc::new(Check)),
             roles: BTreeMap::new(),
         })
+    }
+
+    fn service(&self, index: usize) -> DesiredNode {
+        DesiredNode {
+            name: service_name(self.service_host, index),
+            addresses: vec![format!("{}:{}", self.address, 8000 + index)],
+            attributes: [(SERVICE_ATTRIBUTE.to_owned(), service_instance(index).to_string())].into(),
+            interface: None,
+            check: Some(Arc::new(Check)),
+            roles: BTreeMap::new(),
+        }
     }
 
     fn gossip_or_seeds(&self, plugins: &Queue) -> DesiredTopology {

@@ -1,6 +1,6 @@
 //! A machine with its application, and the daemon next to it. This is the truth of the simulation.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
 use cluster_core::{Node, NodeName, PortState};
 use cluster_detector::{NodeId, Transport};
@@ -23,6 +23,8 @@ pub(crate) struct Host {
     /// Whether another start has taken over the name. Sources then do not list this machine.
     pub(crate) is_replaced: bool,
     pub(crate) application: Application,
+    /// The services in the daemon's config file, by number, each with whether it fails its check.
+    pub(crate) services: BTreeMap<usize, bool>,
     /// Number of the daemon's start. Inputs for an earlier start are dropped.
     pub(crate) start: u64,
     /// Since when the daemon is frozen, with the inputs that wait for it.
@@ -79,6 +81,7 @@ impl Host {
             saved: SavedState::default(),
             is_replaced: false,
             application: Application::default(),
+            services: BTreeMap::new(),
             start: 0,
             frozen: None,
             sent: 0,

@@ -5,20 +5,23 @@ use std::time::Duration;
 use cluster_core::{Member, MemberState, NodeName};
 
 use crate::{
+    config::service_name,
     host::Host,
     rules::{GOSSIP, is_in},
 };
 
 /// Returns the errors of all daemons. Without one, exactly the living and healthy nodes are up, with their
 /// current incarnations and addresses, each living node is a member, and its own daemon agrees with
-/// the others about it.
+/// the others about it. So it is with their services.
 pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = String> {
     let living = || hosts.iter().filter(|host| host.daemon().is_some() && !host.is_replaced);
     // A draining node makes no connections, so its daemon cannot know which nodes are up.
     let observers = living().filter(move |host| !(connects && host.application.is_draining));
     observers.filter_map(|host| Some((host, host.daemon()?))).flat_map(move |(observer, daemon)| {
         let snapshot = &daemon.state.members;
-        let is_dead = |member: &Member| !living().any(|host| host.name == member.name);
+        let is_dead = |member: &Member| {
+            !living().any(|host| host.name == member.name || services(host).any(|(it, _)| it == member.name))
+        };
         let dead_but_up = snapshot.up().filter(|member| is_dead(member));
         let dead_but_up = dead_but_up.map(|member| format!("{} is dead, but up", member.name));
         let of_living = living().filter_map(|host| match snapshot.members.get(&host.name) {
@@ -26,9 +29,22 @@ pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = Str
             Some(member) if is_true(member, host) => None,
             Some(member) => Some(format!("{:?} is shown as {member:?}", host.application)),
         });
+        let of_services = living().flat_map(services).filter_map(|(name, is_failing)| {
+            let member = snapshot.members.get(&name);
+            let is_true = member.is_some_and(|member| member.is_up() != is_failing);
+            (!is_true).then(|| format!("the service {name}, failing: {is_failing}, is shown as {member:?}"))
+        });
         let disagreements = living().filter_map(|host| disagreement(snapshot.members.get(&host.name)?, host));
-        let errors = disagreements.chain(dead_but_up).chain(of_living);
+        let errors = disagreements.chain(dead_but_up).chain(of_living).chain(of_services);
         Vec::from_iter(errors.map(|error| format!("at {}: {error}", observer.name)))
+    })
+}
+
+/// Returns the names of a running daemon's services, each with whether it fails its check.
+fn services(host: &Host) -> impl Iterator<Item = (NodeName, bool)> {
+    host.daemon().into_iter().flat_map(|daemon| {
+        let name = |index: &usize| service_name(daemon.config.service_host, *index);
+        host.services.iter().map(move |(index, is_failing)| (name(index), *is_failing))
     })
 }
 

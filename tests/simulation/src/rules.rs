@@ -187,7 +187,7 @@ impl Rules {
             );
         }
         for (topology, name) in &reported {
-            let is_local = self.member(name).is_some_and(|member| member.is_self);
+            let is_local = self.member(name).is_some_and(|member| member.is_local());
             assert!(is_local || is_in(topology, self.member(name)), "rule 8: {topology} refused {name}");
         }
         // A missing node's time only runs while lists arrive (rule 3).
@@ -233,7 +233,7 @@ impl Rules {
         let answer = self.answers.get(name);
         let has_left = self.departures.contains_key(name)
             || answer.map_or(before.evidence.readiness == Readiness::Left, |(node, _)| node.has_left());
-        if let Some(after) = after.filter(|member| !member.is_self) {
+        if let Some(after) = after.filter(|member| !member.is_local()) {
             assert!(!after.topologies.is_empty(), "rule 6: no topology reports {name}");
             let is_connected = matches!(connection(after), ConnectionState::None | ConnectionState::Up);
             assert!(is_connected || !after.is_up(), "rule 4: {after:?}");

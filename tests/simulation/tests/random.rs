@@ -1,5 +1,5 @@
-//! Clusters with random faults, in which the membership, its sources, the failure detector, checks and draining
-//! run together. The sources are gossip or seeds, a list, and a registry. Most clusters have just one of them,
+//! Clusters with random faults, in which the membership, its sources, the failure detector, checks, services
+//! and draining run together. The sources are gossip or seeds, a list, and a registry. Most clusters have just one of them,
 //! as most real ones do. Each cluster has three phases:
 //!
 //! 1. Random faults. Each daemon checks the rules of the membership after each input.
@@ -54,6 +54,8 @@ struct Setup {
     registers: bool,
     detects: bool,
     needs_peers: bool,
+    /// Whether the daemons also run services.
+    has_services: bool,
 }
 
 /// What reports the nodes, each in a topology of its own.
@@ -108,6 +110,9 @@ enum MachineFault {
     Draining(bool),
     /// Error of the clock in seconds.
     Clock(i64),
+    /// The config file gets the services whose bits are set.
+    Services(u8),
+    FailingService(usize, bool),
 }
 
 #[test]
@@ -176,25 +181,26 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
 }
 
 fn setups() -> impl Strategy<Value = Setup> {
-    (sources(), any::<[bool; 5]>(), proptest::bool::weighted(0.7)).prop_map(
-        |(sources, [is_authenticated, connects, has_seeds, missing_is_leaving, needs_peers], detects)| {
-            let gossips = sources.contains(&SourceKind::Gossip);
-            let polls = sources.contains(&SourceKind::List);
-            // A list doesn't carry the nodes' checks, so on its own it needs the failure detector.
-            let detects = detects || sources == [SourceKind::List];
-            Setup {
-                is_authenticated,
-                connects,
-                gossips,
-                has_seeds: has_seeds && gossips && detects,
-                polls,
-                missing_is_leaving: missing_is_leaving && polls,
-                registers: sources.contains(&SourceKind::Registry),
-                detects,
-                needs_peers: needs_peers && connects,
-            }
-        },
-    )
+    (sources(), any::<[bool; 6]>(), proptest::bool::weighted(0.7)).prop_map(|(sources, flags, detects)| {
+        let [is_authenticated, connects, has_seeds, missing_is_leaving, needs_peers, has_services] = flags;
+        let gossips = sources.contains(&SourceKind::Gossip);
+        let polls = sources.contains(&SourceKind::List);
+        // A list doesn't carry the nodes' checks, so on its own it needs the failure detector.
+        let detects = detects || sources == [SourceKind::List];
+        Setup {
+            is_authenticated,
+            connects,
+            gossips,
+            has_seeds: has_seeds && gossips && detects,
+            polls,
+            missing_is_leaving: missing_is_leaving && polls,
+            registers: sources.contains(&SourceKind::Registry),
+            detects,
+            needs_peers: needs_peers && connects,
+            // The list only has the daemons' nodes, and a connector would dial the services.
+            has_services: has_services && detects && !connects && sources != [SourceKind::List],
+        }
+    })
 }
 
 /// Four clusters in five have one source. The others are those in the middle of a migration, where two or three
@@ -222,6 +228,8 @@ fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
         1 => select(&[0, -20, 20, -86_400, 86_400][..]).prop_map(M::Clock),
         2 => any::<bool>().prop_map(M::Failing),
         2 => any::<bool>().prop_map(M::Draining),
+        2 => any::<u8>().prop_map(M::Services),
+        2 => (0..8_usize, any::<bool>()).prop_map(|(service, is_failing)| M::FailingService(service, is_failing)),
     ];
     prop_oneof![
         3 => Just(Fault::Heal),
@@ -259,7 +267,11 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
         ..Options::default()
     };
     let mut cluster = Cluster::new(seed, nodes, Options { omits_gossip: !gossips, ..options });
-    for (at, fault) in faults {
+    let first_services = (0..nodes).map(|host| (0, Fault::Machine(host, MachineFault::Services(0b111))));
+    for (at, fault) in first_services.chain(faults) {
+        if matches!(fault, Fault::Machine(_, MachineFault::Services(_))) && !setup.has_services {
+            continue;
+        }
         cluster.run_for(Duration::from_millis(at).saturating_sub(cluster.now()));
         inject(&mut cluster, fault);
     }
@@ -274,8 +286,12 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let earlier = begin(&mut cluster, harmless, setup);
     cluster.run_for(last_phase);
     // Dead nodes are removed, and are no loss.
-    let lives =
-        |name: &NodeName| (0..nodes).any(|host| cluster.runs(host) && name.as_str() == format!("n{host}@h"));
+    let lives = |name: &NodeName| {
+        (0..nodes).filter(|host| cluster.runs(*host)).any(|host| {
+            let mut services = cluster.services(host).keys().map(|it| cluster.service_name(host, *it));
+            name.as_str() == format!("n{host}@h") || services.any(|service| service == *name)
+        })
+    };
     let loss = cluster.losses.iter().find(|loss| lives(&loss.node) && Some(loss.host) != earlier);
     assert_eq!(loss, None, "a living member went down, or was removed");
     assert!(cluster.agrees(), "{}", cluster.describe());
@@ -368,6 +384,12 @@ fn inject(cluster: &mut Cluster, fault: Fault) {
                 MachineFault::LoseStore => drop(cluster.without_store.insert(host)),
                 MachineFault::Clock(error) => cluster.set_clock(host, error),
                 MachineFault::Failing(is_failing) => cluster.set_failing(host, is_failing),
+                MachineFault::Services(bits) => {
+                    cluster.set_services(host, (0..8).filter(|service| bits >> service & 1 == 1));
+                }
+                MachineFault::FailingService(service, is_failing) => {
+                    cluster.set_service_failing(host, service, is_failing);
+                }
                 MachineFault::Draining(is_draining) => cluster.set_draining(host, is_draining),
             }
         }

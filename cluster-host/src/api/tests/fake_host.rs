@@ -22,7 +22,7 @@ use crate::{
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
     connectors,
     net::{AccessConfig, ListenAddress, Listener},
-    reload::{ConfigDiff, HookChanges, ReloadError, Reloaded},
+    reload::{ConfigDiff, NamedChanges, ReloadError, Reloaded},
     status::{Counters, NotReady, PluginUse, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -286,7 +286,11 @@ impl Backend for FakeHost {
         vec![hook()]
     }
 
-    fn update_node(&self, _: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
+    fn update_node(
+        &self,
+        _: libcluster_engine::LocalId,
+        _: NodeUpdate,
+    ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
         Box::pin(async { Err(UpdateError::NoNode) })
     }
 
@@ -343,10 +347,11 @@ impl Backend for FakeHost {
         let reloaded = Reloaded {
             changes: ConfigDiff {
                 added: vec![name()],
-                hooks: HookChanges { added: vec!["pager".to_owned()], ..HookChanges::default() },
+                hooks: NamedChanges { added: vec!["pager".to_owned()], ..NamedChanges::default() },
                 ..ConfigDiff::default()
             },
             plugin_files: Vec::new(),
+            service_errors: Vec::new(),
             warnings: vec!["cluster.toml:3: probably unintended".to_owned()],
             previews: [(name(), preview)].into(),
         };

@@ -145,12 +145,17 @@ fn paths(schemas: &mut Schemas) -> Value {
     let parameters = with_filters(json!([format]), "");
     paths["/v1/members"]["get"] = schemas.operation("members", "List the members.", &parameters, &content);
     let content = schemas.json::<UpdatedNode>();
-    paths["/v1/node"]["patch"] =
-        schemas.operation("update_node", "Drain the local node, or change its attributes.", &none, &content);
+    paths["/v1/node"]["patch"] = schemas.operation(
+        "update_node",
+        "Drain a local node, or change its attributes.",
+        &instance(),
+        &content,
+    );
     paths["/v1/node"]["patch"]["requestBody"] =
         json!({ "required": true, "content": schemas.json::<NodeUpdate>() });
     let content = schemas.json::<Holds>();
-    paths["/v1/holds"]["get"] = schemas.operation("holds", "Show the holds and the drain.", &none, &content);
+    paths["/v1/holds"]["get"] =
+        schemas.operation("holds", "Show the holds and the drain.", &instance(), &content);
     paths["/v1/holds/machine"] = machine_hold(schemas);
     let content = schemas.json::<Explanation>();
     paths["/v1/members/{name}"]["get"] =
@@ -225,6 +230,7 @@ fn endpoints(schemas: &mut Schemas) -> Value {
     let parameters = json!([
         { "name": "service", "in": "path", "required": true, "schema": { "type": "string" }, "description": "Name of the service." },
         query("tag", &json!({ "type": "string" }), "Return only instances with this word in their attribute tags."),
+        query("port", &json!({ "type": "string" }), "Return only instances with this named port, which replaces the port in their address."),
         query("attribute", &json!({ "type": "array", "items": { "type": "string" } }), "Return only instances with this attribute: KEY=VALUE."),
         query("prefer", &json!({ "type": "string" }), "Return the endpoints that share the attribute KEY with the local node, or that have KEY=VALUE. If there are none, return all."),
         query("peers", &json!({ "type": "boolean", "default": false }), "Return every instance whose daemon answers, healthy or not."),
@@ -243,13 +249,19 @@ fn endpoints(schemas: &mut Schemas) -> Value {
     )
 }
 
+/// Returns the parameter that selects one of the daemon's nodes.
+fn instance() -> Value {
+    let description = "One of the daemon's services, by the name of its table or file. The default is the daemon's own node.";
+    json!([query("instance", &json!({ "type": "string" }), description)])
+}
+
 fn targets(schemas: &mut Schemas) -> Value {
     let parameters = json!([query(
         "port",
-        &json!({ "type": "integer", "minimum": 0, "maximum": 65_535 }),
-        "Port of the targets. It replaces the port of each address."
+        &json!({ "anyOf": [{ "type": "integer", "minimum": 0, "maximum": 65_535 }, { "type": "string" }] }),
+        "Port of the targets. It replaces the port of each address. A name selects the members that have that named port."
     ),]);
-    let parameters = with_filters(parameters, " The default is up, and any selects all.");
+    let parameters = with_filters(parameters, " The default is all states.");
     let content = schemas.json::<Vec<Target>>();
     let summary = "List the members as targets for http_sd_configs of Prometheus.";
     schemas.operation("targets", summary, &parameters, &content)

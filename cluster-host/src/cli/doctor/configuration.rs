@@ -2,17 +2,14 @@
 
 use std::path::Path;
 
-use cluster_client::Instance;
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report};
+use crate::io::permissions::is_world_writable;
 use crate::{
-    cli::{
-        permissions::is_world_writable,
-        stdio::start::{self, Settings},
-    },
-    config::{self, Diagnostic, DiagnosticOrigin, LoadedConfig},
+    cli::stdio::start::{self, Settings},
+    config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig},
     platform,
     text::count,
 };
@@ -30,14 +27,11 @@ pub(super) enum Source<'a> {
 /// Loads the configuration, or returns `None` if it has errors.
 pub(super) fn check(
     source: &Source<'_>,
-    instance: Option<&Instance>,
     registry: &mut PluginRegistry,
     report: &mut Report,
 ) -> Option<LoadedConfig> {
     match source {
-        Source::File(path) => {
-            check_file(path, config::service_of(instance, path).as_deref(), registry, report)
-        }
+        Source::File(path) => check_file(path, registry, report),
         Source::Parent(settings) => {
             let result = start::load(settings, registry);
             let loaded = result.inspect_err(|errors| add_all(report, errors, option_fix)).ok()?;
@@ -54,13 +48,8 @@ pub(super) fn check(
 }
 
 /// Topologies whose plugins report errors are left out.
-fn check_file(
-    path: &Path,
-    service: Option<&str>,
-    registry: &mut PluginRegistry,
-    report: &mut Report,
-) -> Option<LoadedConfig> {
-    let mut loaded = match config::load_service(path, service, &platform::variable, None) {
+fn check_file(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
+    let mut loaded = match Config::load(path, &platform::variable) {
         Ok(loaded) => loaded,
         Err(errors) => {
             add_all(report, &errors, file_fix);
@@ -68,13 +57,7 @@ fn check_file(
         }
     };
     let mut errors = config::pin_and_validate(&mut loaded, registry);
-    if service.is_none() {
-        for table in &loaded.config.services {
-            if let Err(found) = config::load_service(path, Some(table), &platform::variable, None) {
-                errors.extend(found);
-            }
-        }
-    }
+    errors.extend(loaded.service_errors.iter().map(|it| it.error.clone()));
     add_all(report, &errors, file_fix);
     add_all(report, &config::warnings(&loaded), file_fix);
     check_permissions(registry, report);

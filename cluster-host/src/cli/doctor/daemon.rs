@@ -201,8 +201,12 @@ async fn explain(
     args: &DoctorArgs,
     members: &[Arc<Member>],
 ) -> BTreeMap<NodeName, Explanation> {
-    let mut others: Vec<_> =
-        members.iter().filter(|member| !member.is_self && args.selects_node(&member.name)).collect();
+    // A service has no path of its own to test, so it's only examined if it's asked for.
+    let is_examined = |member: &Member| args.node.is_some() || member.daemon_node().is_none();
+    let mut others: Vec<_> = members
+        .iter()
+        .filter(|member| !member.is_self && is_examined(member) && args.selects_node(&member.name))
+        .collect();
     others.sort_by_key(|member| member.is_up());
 
     let mut explanations = BTreeMap::new();

@@ -45,7 +45,7 @@ pub(super) async fn examine(
         return Ok(report);
     };
 
-    let Some(loaded) = &configuration::check(&source, instance, registry, &mut report) else {
+    let Some(loaded) = &configuration::check(&source, registry, &mut report) else {
         report.add(Phase::Rest, Check::skipped("other checks", "they need a valid configuration"));
         return Ok(report);
     };

@@ -34,7 +34,9 @@ pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report:
     report.add(Phase::NodeName, check_name(loaded, &addresses, other_hosts).await);
     report.add(Phase::Interfaces, check_interfaces(&interfaces));
     let remote = other_hosts.iter().find(|host| host.parse().is_ok_and(|address| !is_own(address)));
-    for address in loaded.config.node.iter().flat_map(|node| &node.addresses) {
+    for address in
+        loaded.config.node.iter().chain(loaded.config.services.values()).flat_map(|node| &node.addresses)
+    {
         if let Some(check) = application::check(address, remote).await {
             report.add(Phase::Interfaces, check);
         }
@@ -42,7 +44,7 @@ pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report:
 }
 
 async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts: &[String]) -> Check {
-    let Some(node) = &loaded.config.node else {
+    let Some(node) = loaded.config.own_node() else {
         return Check::skipped("name", "without [node], the daemon has no local node");
     };
     let (name, host) = (&node.name, node.name.host());

@@ -134,7 +134,7 @@ impl TopologyCheck<'_> {
                 .entry(member.name.clone())
                 .or_insert_with(|| node.with_attributes(member.attributes.iter()));
         }
-        if let Some(own) = &self.loaded.config.node {
+        if let Some(own) = self.loaded.config.own_node() {
             nodes.remove(&own.name);
         }
     }
@@ -181,7 +181,7 @@ impl TopologyCheck<'_> {
             }
         };
 
-        let own = self.loaded.config.node.as_ref().map(|node| &node.name);
+        let own = self.loaded.config.own_node().map(|node| &node.name);
         let discovery = Discovery {
             strategy,
             result: &result,

@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 use cluster_client::{Address, Client};
 use tokio::net::UnixStream;
 
-use crate::cli::{
-    daemon_user::DaemonUser,
-    permissions::{RootGroup, check_protected},
-};
+use crate::cli::daemon_user::DaemonUser;
+use crate::io::permissions::{RootGroup, check_protected};
 
 /// A daemon that answers on a Unix socket.
 #[derive(Debug, Clone, PartialEq)]

@@ -11,7 +11,7 @@ use cluster_loader::{PluginRegistry, connectors};
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
-    cli::permissions::{check_owner, is_sticky, is_world_writable, share_owner},
+    io::permissions::{check_owner, has_trusted_owner, is_world_writable},
     platform,
 };
 
@@ -92,13 +92,6 @@ pub(super) fn beside(config: &Path) -> Option<PathBuf> {
     let is_stream = config == "/dev/stdin" || config.starts_with("/dev/fd");
     let directory = config.with_file_name(LOCAL_DIRECTORY);
     (config.is_file() && !is_stream && has_trusted_owner(&directory, config)).then_some(directory)
-}
-
-/// Anyone can add an entry to a sticky directory, such as `/tmp` or a Kubernetes Secret's volume. So there, the plugin
-/// directory has to exist, and have the right owner.
-fn has_trusted_owner(directory: &Path, config: &Path) -> bool {
-    let is_shared = is_sticky(&config.with_file_name("."));
-    !is_shared || check_owner(directory).is_ok() || share_owner(directory, config)
 }
 
 /// Returns why `plugins` beside a config file isn't searched, if it exists.

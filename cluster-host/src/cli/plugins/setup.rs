@@ -10,11 +10,11 @@ use cluster_sdk::ExportKind;
 use nix::unistd::Uid;
 
 use super::directory::{self, DirectoryArgs};
+use crate::io::permissions::{RootGroup, check_protected};
 use crate::{
     cli::{
         machine::{DaemonProcess, LOCAL_FILE, Machine, check_found_file, is_same_file},
         output::config_error,
-        permissions::{RootGroup, check_protected},
         print_error,
     },
     config::load_pins,

@@ -77,7 +77,7 @@ fn review(text: &str) -> String {
     let mut registry =
         plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin).unwrap();
 
-    let (diagnostics, derived) = match config::load_service(&file, None, &|_| None, Some(&mut registry)) {
+    let (diagnostics, derived) = match config::load_file(&file, &[].into(), &|_| None, Some(&mut registry)) {
         Ok(loaded) => {
             let diagnostics = [loaded.plugin_errors.clone(), config::warnings(&loaded)].concat();
             (diagnostics, format!("{:?}", loaded.config.topologies))

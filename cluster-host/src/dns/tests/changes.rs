@@ -152,7 +152,7 @@ fn answers(directory: &mut Directory, now: Now) -> BTreeMap<String, String> {
     let mut answers = BTreeMap::from([("fingerprint".to_owned(), directory.fingerprint(now).to_string())]);
     for instances in NAMES {
         for kind in [RecordType::A, RecordType::SRV] {
-            let mut found = directory.find(instances, Wanted { kind, count_max: 100 }, now);
+            let mut found = directory.find(instances, None, Wanted { kind, count_max: 100 }, now);
             if let Found::Endpoints(sample) = &mut found {
                 sample.addresses.sort();
             }

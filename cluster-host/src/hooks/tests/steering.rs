@@ -1,7 +1,7 @@
 //! Hooks that are added, changed and removed while the host runs.
 
 use super::{Rig, revisions, run_host};
-use crate::{hooks::STOP_MAX, reload::HookChanges};
+use crate::{hooks::STOP_MAX, reload::NamedChanges};
 
 const WAITS: &str = "retry = { first = '1h', cap = '1h' }";
 
@@ -92,10 +92,10 @@ fn lists_the_changes_of_a_reload() {
     };
     let old = config(&[("a", "1"), ("b", "2"), ("c", "3")]);
     let new = config(&[("d", "4"), ("b", "5"), ("a", "1")]);
-    let changes = HookChanges::between(&old, &new);
+    let changes = NamedChanges::of_hooks(&old, &new);
     assert_eq!(
         (changes.added, changes.changed, changes.removed),
         (vec!["d".into()], vec!["b".into()], vec!["c".into()])
     );
-    assert_eq!(HookChanges::between(&old, &old), HookChanges::default());
+    assert_eq!(NamedChanges::of_hooks(&old, &old), NamedChanges::default());
 }

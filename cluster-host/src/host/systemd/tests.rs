@@ -178,6 +178,7 @@ async fn sends_watchdog_messages_only_while_the_controller_responds() {
         roles: [("primary".to_owned(), Arc::new(Blockade(Arc::clone(&barrier), Once::new())) as _)].into(),
     };
     let desired = DesiredState {
+        services: [].into(),
         takes_erlang: false,
         cluster: "shop".to_owned(),
         node: Some(node),

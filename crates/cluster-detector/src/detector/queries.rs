@@ -81,6 +81,12 @@ impl Detector {
         self.namesakes.conflicts()
     }
 
+    /// Returns a hash of what the daemon says about its own node and its services.
+    #[must_use]
+    pub fn description_version(&self) -> u64 {
+        self.context.local.version
+    }
+
     /// Returns how the daemon describes its own node.
     pub(crate) fn description(&self) -> &Description {
         &self.context.local.description

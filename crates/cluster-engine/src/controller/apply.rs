@@ -20,6 +20,7 @@ use super::{
 use crate::{
     desired::{DesiredConnector, DesiredState, DesiredTopology, TopologyChange},
     error::StartError,
+    local_id::LocalId,
     restart::RestartPolicy,
     status::TopologyStats,
 };
@@ -31,23 +32,33 @@ impl Controller {
     /// Checks that a new state can be applied, without a restart and without losing anything.
     pub(super) fn check_change(&self, desired: &DesiredState) -> Result<(), StartError> {
         self.active.desired.can_become(desired)?;
-        match &desired.node {
-            Some(node) => self.ctx.local_node.check_room(&desired.local_node(), &node.roles),
-            None => Ok(()),
+        if let Some(node) = &desired.node {
+            self.ctx.local_node.check_room(&desired.local_node(), &node.roles, &LocalId::Daemon)?;
         }
+        for (instance, node) in &desired.services {
+            if let Some(tracker) = self.ctx.services.get(instance) {
+                tracker.check_room(&node.local_node(), &node.roles, &LocalId::Service(instance.clone()))?;
+            }
+        }
+        Ok(())
     }
 
-    /// Applies a state that has been validated.
+    /// Applies a state that has been validated. The caller publishes the services, since at a start, their saved members
+    /// have to be restored first.
     pub(super) fn apply(&mut self, desired: &DesiredState, now: Now) {
         let previous = std::mem::replace(&mut self.active.desired, desired.clone());
 
         self.ctx.local_node.takes_erlang = desired.takes_erlang;
         if let Some(node) = &desired.node {
-            self.apply_checks(node);
+            self.apply_checks(&LocalId::Daemon, node);
             let node = desired.local_node();
+            if previous.node.is_none() {
+                self.ctx.local_node.local.name.clone_from(&node.name);
+            }
             self.ctx.local_node.local.interface = node.interface;
             self.ctx.local_node.set_attributes(&node);
         }
+        self.apply_services(desired, now);
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.detector) {
             detector.configure(config, &desired.topologies, now.instant);
         }
@@ -87,7 +98,7 @@ impl Controller {
         if let Some(detector) = &mut self.detector {
             detector.follow_all(&self.membership, now.instant);
         }
-        self.publish_local_node(now);
+        self.publish_node(&LocalId::Daemon, now);
     }
 
     /// Starts a new connector, or updates a running one. It only restarts if its options or its code changed.

@@ -7,7 +7,7 @@ use cluster_core::{Forgotten, NodeName, NodeUpdate, Now, UpdatedNode};
 use super::{
     Command, Controller, DetectorOutput, Output, failure_detector::FailureDetector, local_node::UpdateError,
 };
-use crate::{check::CheckEvent, desired::DesiredState, error::StartError};
+use crate::{check::CheckEvent, desired::DesiredState, error::StartError, local_id::LocalId};
 
 impl Controller {
     pub(super) fn on_command(&mut self, command: Command, now: Now) {
@@ -36,16 +36,16 @@ impl Controller {
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name, now));
             }
-            Command::UpdateNode { update, sockets, answer } => {
-                let _gone = answer.send(self.update_node(update, sockets, now));
+            Command::UpdateNode { id, update, sockets, answer } => {
+                let _gone = answer.send(self.update_node(&id, update, sockets, now));
             }
-            Command::SetMachineHold(reason) => {
-                self.ctx.local_node.set_machine_hold(reason);
-                self.publish_local_node(now);
+            Command::SetHolds(holds) => {
+                self.holds = holds;
+                self.publish_nodes(now);
             }
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);
-                self.publish_local_node(now);
+                self.publish_node(&LocalId::Daemon, now);
             }
             Command::SetVisibleNodes(names) => {
                 if let Some(detector) = &mut self.detector {
@@ -67,6 +67,7 @@ impl Controller {
     fn change(&mut self, desired: &DesiredState, now: Now) -> Result<(), StartError> {
         self.check_change(desired)?;
         self.apply(desired, now);
+        self.publish_nodes(now);
         if let Some(detector) = &desired.detector {
             self.outputs.push_back(Output::Detector(DetectorOutput::ReadSecrets(detector.secrets.clone())));
         }
@@ -75,19 +76,38 @@ impl Controller {
 
     fn update_node(
         &mut self,
+        id: &LocalId,
         update: NodeUpdate,
         sockets: Option<BTreeSet<u64>>,
         now: Now,
     ) -> Result<UpdatedNode, UpdateError> {
-        self.ctx.local_node.update(update)?;
+        let tracker = match id {
+            LocalId::Daemon => &mut self.ctx.local_node,
+            LocalId::Service(instance) => {
+                let tracker = self.ctx.services.get_mut(instance);
+                tracker.ok_or_else(|| UpdateError::UnknownInstance(instance.to_string()))?
+            }
+        };
+
+        let hold = tracker.hold_name().zip(update.hold.clone());
+        tracker.update(update)?;
         if let Some(sockets) = sockets {
-            self.ctx.local_node.handle_check(CheckEvent::Sockets(sockets), false);
+            tracker.handle_check(CheckEvent::Sockets(sockets), false);
         }
-        self.publish_local_node(now);
+        let name = tracker.local().name.clone();
+
+        if let Some((hold, reason)) = hold {
+            match reason {
+                Some(reason) => self.holds.insert(hold, reason),
+                None => self.holds.remove(&hold),
+            };
+            self.publish_nodes(now);
+        } else {
+            self.publish_node(id, now);
+        }
 
         let snapshot = self.membership.snapshot();
-        let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
-        let member = member.ok_or(UpdateError::NoNode)?;
+        let member = name.and_then(|name| snapshot.members.get(&name)).ok_or(UpdateError::NoNode)?;
 
         let is_announced =
             self.detector.is_some() || self.active.desired.topologies.values().any(|it| it.has_heartbeats());

@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 
 use super::{local_node::UpdateError, output::HostLookup};
 use crate::{
-    check::CheckEvent, desired::DesiredState, error::StartError, net::Interfaces, roles::RoleResult,
+    check::CheckEvent, desired::DesiredState, error::StartError, holds::Holds, local_id::LocalId,
+    net::Interfaces, roles::RoleResult,
 };
 
 /// Something that has happened.
@@ -27,12 +28,12 @@ pub enum Input<'a> {
     Command(Command),
     /// Whether the application says that it's ready.
     Ready(bool),
-    /// News from the running health check.
-    Check(CheckEvent),
+    /// News from a node's running health check.
+    Check(LocalId, CheckEvent),
     /// Whether the application has passed [`Output::RunLastCheck`](super::Output::RunLastCheck).
-    LastCheck(bool),
+    LastCheck(LocalId, bool),
     /// News from a running role check.
-    Role(RoleResult),
+    Role(LocalId, RoleResult),
     /// The process was paused, so roles may have moved without it noticing. This has to come before any datagram, or the
     /// answer would claim them.
     Paused,
@@ -106,8 +107,10 @@ pub enum Command {
     UsesSecrets(Vec<String>, oneshot::Sender<bool>),
     /// Removes a member that is gone.
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
-    /// Drains or holds the local node, or changes its attributes.
+    /// Drains or holds a local node, or changes its attributes.
     UpdateNode {
+        /// The node.
+        id: LocalId,
         /// What to change.
         update: NodeUpdate,
         /// For a drain, the sockets that the application is listening on.
@@ -115,8 +118,8 @@ pub enum Command {
         /// Where the answer goes.
         answer: oneshot::Sender<Result<UpdatedNode, UpdateError>>,
     },
-    /// Reports why the machine is held, or that it isn't.
-    SetMachineHold(Option<String>),
+    /// Replaces the machine's holds.
+    SetHolds(Holds),
     /// Reports whether the parent process has stopped sending keep-alives.
     SetFrozen(bool),
     /// Reports the visible Erlang connections of the parent process.

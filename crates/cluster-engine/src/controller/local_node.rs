@@ -1,4 +1,5 @@
-//! Tracks the local node's identity, and whether it's running.
+//! Tracks one local node's identity, and whether it's running. The daemon's own node has a tracker, and so has each of
+//! its services.
 //!
 //! Some connectors, such as `erlang`, *attach* to the local node: they stay connected to it, and report both.
 //! Without one, the node is whatever the configuration describes, and it's up for as long as the daemon runs
@@ -12,7 +13,10 @@ mod attributes;
 mod drain;
 mod roles;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use cluster_core::{
     MAINTENANCE_ATTRIBUTE, Member, Node, NodeUpdate, Reason, ReasonCode, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE,
@@ -24,9 +28,11 @@ use tracing::warn;
 
 use self::{attachments::Attachments, attributes::Attributes, drain::DrainTracker, roles::Roles};
 use crate::{
-    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining},
+    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     error::StartError,
+    holds::{HoldName, Holds},
     limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, largest_description_bytes, role_like_tag},
+    local_id::LocalId,
     roles::RoleChecks,
 };
 
@@ -39,6 +45,9 @@ pub enum UpdateError {
     /// The local node's name isn't known.
     #[error("the daemon has no local node; set `name` in [node]")]
     NoNode,
+    /// The daemon has no service with this name.
+    #[error("the daemon has no instance named {0:?}")]
+    UnknownInstance(String),
     /// The update is invalid, or would make the node too large. The message includes the fix.
     #[error("{0}")]
     Invalid(String),
@@ -55,6 +64,9 @@ pub(crate) struct LocalNodeTracker {
     pub(super) local: LocalNode,
     /// See [`DesiredState::takes_erlang`](crate::DesiredState::takes_erlang).
     pub(super) takes_erlang: bool,
+    /// The health check that is running, and the role checks. The controller starts and stops them.
+    pub(super) running_check: Option<Arc<dyn HealthCheck>>,
+    pub(super) role_checks: RoleChecks,
     attachments: Attachments,
     attributes: Attributes,
     drain: DrainTracker,
@@ -107,14 +119,21 @@ impl LocalNodeTracker {
         self.is_sidecar = true;
     }
 
-    pub(crate) fn set_hold(&mut self, reason: Option<String>) {
-        self.hold = reason;
-        self.refresh();
+    /// Returns the name of the node's own hold, once the node's name is known.
+    pub(super) fn hold_name(&self) -> Option<HoldName> {
+        let service = self.local.attributes.get(SERVICE_ATTRIBUTE).map(String::as_str);
+        Some(HoldName::of_node(self.local.name.as_ref()?, service, &self.local.addresses))
     }
 
-    pub(crate) fn set_machine_hold(&mut self, reason: Option<String>) {
-        self.machine_hold = reason;
-        self.refresh();
+    /// Picks the holds that cover the node.
+    pub(super) fn follow_holds(&mut self, holds: &Holds) {
+        let own = self.hold_name().and_then(|name| holds.get(&name));
+        let machine = holds.get(&HoldName::Machine);
+        if (own, machine) != (self.hold.as_ref(), self.machine_hold.as_ref()) {
+            self.hold = own.cloned();
+            self.machine_hold = machine.cloned();
+            self.refresh();
+        }
     }
 
     pub(super) fn set_parent_frozen(&mut self, is_frozen: bool) {
@@ -189,9 +208,13 @@ impl LocalNodeTracker {
     }
 
     /// Records that the node has left, so that the next daemon doesn't resume an incarnation that the others
-    /// have seen leave. That only matters if the application can outlive the daemon.
+    /// have seen leave.
     pub(super) fn leave(&mut self) {
-        self.has_left = self.is_sidecar && self.outlives_daemon();
+        self.has_left = self.is_sidecar;
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        self.has_left
     }
 
     /// Returns what the membership saves with the local member, for [`LocalNodeTracker::restore`].
@@ -214,7 +237,8 @@ impl LocalNodeTracker {
         Application { has_passed, draining: self.draining(), sockets: self.drain.sockets() }
     }
 
-    /// Applies an update from the API, either completely or not at all.
+    /// Applies an update from the API, either completely or not at all. A hold is only checked, since it belongs to the
+    /// machine's [holds](Self::follow_holds).
     pub(crate) fn update(&mut self, update: NodeUpdate) -> Result<(), UpdateError> {
         self.local.name.as_ref().ok_or(UpdateError::NoNode)?;
 
@@ -227,7 +251,7 @@ impl LocalNodeTracker {
             // Otherwise, whoever can open the socket could take another service's traffic.
             if key == SERVICE_ATTRIBUTE {
                 return Err(UpdateError::Invalid(
-                    "`service` can't change at run time; set it in [node]".to_owned(),
+                    "`service` can't change at run time; set it in the config file".to_owned(),
                 ));
             }
             if let (TAGS_ATTRIBUTE, Some(tag)) = (key.as_str(), value.as_deref().and_then(role_like_tag)) {
@@ -257,8 +281,7 @@ impl LocalNodeTracker {
                     format!("`hold` has more than {DESCRIPTION_BYTES_MAX} bytes; shorten the reason");
                 return Err(UpdateError::Invalid(message));
             }
-            Some(hold) => next.hold = hold,
-            None => {}
+            _ => {}
         }
         next.refresh();
 
@@ -310,7 +333,12 @@ impl LocalNodeTracker {
     }
 
     /// Checks that the attributes that were set at run time fit beside a new configuration.
-    pub(super) fn check_room(&self, configured: &LocalNode, roles: &RoleChecks) -> Result<(), StartError> {
+    pub(super) fn check_room(
+        &self,
+        configured: &LocalNode,
+        roles: &RoleChecks,
+        id: &LocalId,
+    ) -> Result<(), StartError> {
         let mut next = self.clone();
         next.set_roles(roles.keys());
         let dropped = next.configure(configured);
@@ -318,12 +346,16 @@ impl LocalNodeTracker {
             return Ok(());
         }
 
+        let (setting, selector) = match id {
+            LocalId::Daemon => ("node".to_owned(), String::new()),
+            LocalId::Service(instance) => (format!("service {instance}"), format!(" --instance {instance}")),
+        };
         let problem = format!(
             "with the attributes that were set at run time, it would need more than {DESCRIPTION_BYTES_MAX} bytes; \
-             shorten its configuration, or run 'cluster-host attributes --remove {}' and reload again",
+             shorten its configuration, or run 'cluster-host attributes{selector} --remove {}' and reload again",
             dropped.join(" --remove ")
         );
-        Err(StartError::invalid("node", problem))
+        Err(StartError::invalid(setting, problem))
     }
 
     /// Sets the node's configured addresses and attributes.
@@ -396,12 +428,9 @@ impl LocalNodeTracker {
         Some(self.local.description()?.with_incarnation(self.local.incarnation))
     }
 
-    /// Returns the failure detector's view of the local node, once its name and its check result are known.
+    /// Returns the failure detector's view of the local node, once its name is known. It isn't ready while it
+    /// [is pending](Self::is_pending).
     pub(super) fn description(&self) -> Option<Description> {
-        if self.is_pending() {
-            return None;
-        }
-
         // Until a connector has reported, the node's incarnation is unknown, so leave it out.
         let node = if self.attachments.awaits_report() { self.local.description()? } else { self.node()? };
         let node = if self.local.present { node } else { node.with_not_ready() };
@@ -450,7 +479,7 @@ impl LocalNodeTracker {
     }
 
     /// Whether the application keeps running without the daemon.
-    fn outlives_daemon(&self) -> bool {
+    pub(super) fn outlives_daemon(&self) -> bool {
         self.is_checked_sidecar() || self.has_lasting_connections()
     }
 
@@ -463,8 +492,8 @@ impl LocalNodeTracker {
         self.is_sidecar && (self.check != CheckState::Unconfigured || !self.roles.is_empty())
     }
 
-    /// Whether the node can't be announced yet, because a first result is missing.
-    fn is_pending(&self) -> bool {
+    /// Whether one of the node's checks has yet to have its first result.
+    pub(super) fn is_pending(&self) -> bool {
         matches!(self.check, CheckState::Pending { .. }) || self.roles.awaits_result()
     }
 

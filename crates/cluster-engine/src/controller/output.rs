@@ -14,6 +14,7 @@ use cluster_types::Secret;
 use crate::{
     check::{Application, HealthCheck},
     desired::Sources,
+    local_id::LocalId,
     roles::RoleChecks,
 };
 
@@ -29,16 +30,16 @@ pub enum Output {
     PublishRestored(Snapshot),
     /// Save these fingerprints with the next event.
     SaveSources(Sources),
-    /// Start this health check, in place of any that runs.
-    RunCheck(Arc<dyn HealthCheck>, Application),
+    /// Start this health check, in place of any that runs for the node.
+    RunCheck(LocalId, Arc<dyn HealthCheck>, Application),
     /// Tell the running check about the application.
-    UpdateCheck(Application),
+    UpdateCheck(LocalId, Application),
     /// Stop the health check.
-    StopCheck,
+    StopCheck(LocalId),
     /// Check one last time, and answer with [`Input::LastCheck`](super::Input::LastCheck).
-    RunLastCheck(Arc<dyn HealthCheck>),
-    /// Start these role checks, in place of any that run. The node has held the named roles so far.
-    RunRoleChecks(RoleChecks, BTreeSet<String>),
+    RunLastCheck(LocalId, Arc<dyn HealthCheck>),
+    /// Start these role checks, in place of any that run for the node. It has had the named roles so far.
+    RunRoleChecks(LocalId, RoleChecks, BTreeSet<String>),
     /// Work for the failure detector.
     Detector(DetectorOutput),
     /// Save the peers one last time, and wait for that before exiting.

@@ -13,6 +13,7 @@ use super::{
     mailbox::InstanceEvent,
     spec::InstanceId,
 };
+use crate::local_id::LocalId;
 use crate::{
     fitness::Sign,
     restart::{ExitReason, RestartDecision},
@@ -201,7 +202,7 @@ impl Controller {
     /// Handles a connector's report about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport, now: Now) {
         self.ctx.local_node.on_report(connector, report);
-        self.publish_local_node(now);
+        self.publish_node(&LocalId::Daemon, now);
     }
 
     /// Handles an instance's exit, or a failed start.

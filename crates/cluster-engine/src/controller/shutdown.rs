@@ -1,4 +1,9 @@
-//! Stops the node: a last check, the goodbye, the strategies, and then the connectors.
+//! Stops the daemon: the last checks, the goodbye, the strategies, and then the connectors.
+//!
+//! A goodbye ends all of the daemon's nodes, so it's only said if they all leave. Otherwise, the services that leave are
+//! dropped from the daemon's list, and the rest wait for it to restart.
+
+use std::{collections::BTreeSet, time::Duration};
 
 use cluster_core::Now;
 use cluster_types::{ExportKind, StopReason};
@@ -9,6 +14,10 @@ use super::{
     instance::{STOP_MAX, SupervisedInstance},
     stage::Stage,
 };
+use crate::local_id::LocalId;
+
+/// How long the detector stays open after dropping some services, for the daemons that missed that and ask for the list.
+const LAST_NEWS_TIME: Duration = Duration::from_millis(150);
 
 impl Controller {
     pub(super) fn on_stop(&mut self, how: Stop, now: Now) {
@@ -17,45 +26,89 @@ impl Controller {
         }
 
         match how {
-            Stop::Restart => self.begin_stop(StopReason::Restart, now),
-            Stop::Leave => self.begin_stop(StopReason::Leave, now),
-            Stop::Automatic => self.stop_automatically(now),
+            Stop::Restart => self.begin_stop(&[], now),
+            Stop::Leave => self.begin_stop(&self.ctx.local_ids(), now),
+            Stop::Automatic => self.run_last_checks(now),
         }
     }
 
-    /// Decides whether the node leaves with the daemon. If nothing else settles that, a last check does.
-    fn stop_automatically(&mut self, now: Now) {
-        if self.is_node_leaving() {
-            return self.begin_stop(StopReason::Leave, now);
+    /// Checks each node one last time, unless it's clear that it leaves.
+    fn run_last_checks(&mut self, now: Now) {
+        let mut awaited = BTreeSet::new();
+        for id in self.ctx.local_ids() {
+            if !self.is_leaving(&id)
+                && let Some(check) = self.ctx.tracker_mut(&id).and_then(|it| it.running_check.take())
+            {
+                self.outputs.extend([Output::StopCheck(id.clone()), Output::RunLastCheck(id.clone(), check)]);
+                awaited.insert(id);
+            }
         }
-        let Some(check) = self.check.take() else { return self.begin_stop(StopReason::Restart, now) };
-
-        self.outputs.extend([Output::StopCheck, Output::RunLastCheck(check)]);
-        self.stage = Stage::LastCheck;
+        self.stage = Stage::LastChecks { awaited, failed: BTreeSet::new() };
+        self.end_last_checks(now);
     }
 
-    pub(super) fn on_last_check(&mut self, has_passed: bool, now: Now) {
-        // The node may also have started to leave in the meantime.
-        let stays = has_passed && !self.is_node_leaving();
-        self.begin_stop(if stays { StopReason::Restart } else { StopReason::Leave }, now);
+    pub(super) fn on_last_check(&mut self, id: LocalId, has_passed: bool, now: Now) {
+        if let Stage::LastChecks { awaited, failed } = &mut self.stage {
+            awaited.remove(&id);
+            failed.extend((!has_passed).then_some(id));
+            self.end_last_checks(now);
+        }
     }
 
-    fn is_node_leaving(&self) -> bool {
-        self.membership.is_terminating() || self.ctx.local_node.stop_reason() == StopReason::Leave
+    /// Goes on with the stop, if all the last checks have a result.
+    fn end_last_checks(&mut self, now: Now) {
+        let Stage::LastChecks { awaited, failed } = &self.stage else { return };
+        if !awaited.is_empty() {
+            return;
+        }
+
+        // A node may also have started to leave in the meantime.
+        let mut leaving = self.ctx.local_ids();
+        leaving.retain(|id| failed.contains(id) || self.is_leaving(id));
+
+        // The daemon's own node can't leave without the services, but it mustn't get requests for which nobody listens.
+        if failed.contains(&LocalId::Daemon) && leaving.len() <= self.ctx.services.len() {
+            self.ctx.local_node.set_ready(false);
+        }
+        self.begin_stop(&leaving, now);
     }
 
-    fn begin_stop(&mut self, reason: StopReason, now: Now) {
+    fn is_leaving(&self, id: &LocalId) -> bool {
+        self.membership.is_terminating()
+            || self.ctx.tracker(id).is_some_and(|tracker| tracker.stop_reason() == StopReason::Leave)
+    }
+
+    fn begin_stop(&mut self, leaving: &[LocalId], now: Now) {
+        let all_leave = leaving.len() > self.ctx.services.len();
+        let reason = if all_leave { StopReason::Leave } else { StopReason::Restart };
+
+        let announced = self.announced_version();
+        for id in leaving.iter().filter(|id| **id != LocalId::Daemon) {
+            if let Some(service) = self.ctx.tracker_mut(id) {
+                service.leave();
+            }
+            self.publish_node(id, now);
+        }
+        if !all_leave && !leaving.is_empty() {
+            self.publish_node(&LocalId::Daemon, now);
+        }
+        let has_news = self.announced_version() != announced;
+
         let Some(mut detector) = self.detector.take() else { return self.stop_strategies(reason, now) };
         self.outputs.extend(detector.peers_to_save(now.instant).map(Output::SaveLastPeers));
-
-        if reason == StopReason::Leave {
-            // Strategies that only list nodes have no leave message, so the detector sends one.
-            let open_until = detector.leave(now.instant);
-            self.stage = Stage::Goodbye { detector: Box::new(detector), open_until };
-        } else {
+        if !all_leave && !has_news {
             self.outputs.push_back(Output::ClosePort);
-            self.stop_strategies(reason, now);
+            return self.stop_strategies(reason, now);
         }
+
+        // Strategies that only list nodes have no leave message, so the detector sends one.
+        let open_until = if all_leave { detector.leave(now.instant) } else { now.instant + LAST_NEWS_TIME };
+        self.stage = Stage::Goodbye { detector: Box::new(detector), open_until, reason };
+    }
+
+    /// Returns a number that changes with what the failure detector announces.
+    fn announced_version(&self) -> Option<u64> {
+        Some(self.protocol()?.detector()?.description_version())
     }
 
     /// Handles the few inputs that still matter.
@@ -74,13 +127,13 @@ impl Controller {
     /// Moves on to the next stage if this one is over, and returns whether it was.
     pub(super) fn continue_stopping(&mut self, now: Now) -> bool {
         match self.stage {
-            Stage::Running | Stage::LastCheck | Stage::Stopped => return false,
-            Stage::Goodbye { ref detector, open_until } => {
+            Stage::Running | Stage::LastChecks { .. } | Stage::Stopped => return false,
+            Stage::Goodbye { ref detector, open_until, reason } => {
                 if detector.protocol.is_saying_goodbye() || now.instant < open_until {
                     return false;
                 }
                 self.outputs.push_back(Output::ClosePort);
-                self.stop_strategies(StopReason::Leave, now);
+                self.stop_strategies(reason, now);
             }
             Stage::Exits { kind, deadline } => {
                 if self.instances.values().any(|it| is_awaited(it, kind)) && now.instant < deadline {
@@ -94,8 +147,11 @@ impl Controller {
 
     fn stop_strategies(&mut self, reason: StopReason, now: Now) {
         if reason == StopReason::Leave {
-            self.ctx.local_node.leave();
-            self.publish_local_node(now);
+            // That only matters if the next daemon could resume the node's incarnation.
+            if self.ctx.local_node.outlives_daemon() || !self.ctx.services.is_empty() {
+                self.ctx.local_node.leave();
+            }
+            self.publish_node(&LocalId::Daemon, now);
             self.publish(now);
         }
         self.stop_instances(ExportKind::Strategy, reason, now);

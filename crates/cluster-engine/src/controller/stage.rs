@@ -1,29 +1,35 @@
 //! How far a controller has come on its way to a stop.
 
-use std::time::Instant;
+use std::{collections::BTreeSet, time::Instant};
 
-use cluster_types::ExportKind;
+use cluster_types::{ExportKind, StopReason};
 
 use super::failure_detector::FailureDetector;
+use crate::local_id::LocalId;
 
 /// The stages, in their order.
 ///
 /// | Stage | Skipped if | Ends when |
 /// |---|---|---|
 /// | `Running` | | the engine is asked to stop |
-/// | `LastCheck` | it's clear whether the node leaves, or there is no check | the check has a result |
-/// | `Goodbye` | the node stays, or there is no failure detector | every copy of the goodbye is out |
+/// | `LastChecks` | it's clear which nodes leave | each check has a result |
+/// | `Goodbye` | all nodes stay, or there is no failure detector | every copy of the goodbye is out |
 /// | `Exits`, of the strategies | | they have exited, or at the deadline |
 /// | `Exits`, of the connectors | | likewise |
 #[derive(Debug)]
 pub(super) enum Stage {
     Running,
     /// Everything keeps running, so that the daemon still answers pings and commands.
-    LastCheck,
+    LastChecks {
+        awaited: BTreeSet<LocalId>,
+        failed: BTreeSet<LocalId>,
+    },
     /// Only the detector runs. A copy may be waiting for a handshake, so it keeps reading, at least until `open_until`.
     Goodbye {
         detector: Box<FailureDetector>,
         open_until: Instant,
+        /// What the strategies will be told. It's `Restart` if only some of the nodes leave.
+        reason: StopReason,
     },
     /// The instances of one kind have been asked to stop.
     Exits {
@@ -41,7 +47,7 @@ impl Stage {
                 Some(detector.protocol.poll_timeout())
             }
             Self::Goodbye { open_until: deadline, .. } | Self::Exits { deadline, .. } => Some(*deadline),
-            Self::Running | Self::LastCheck | Self::Stopped => None,
+            Self::Running | Self::LastChecks { .. } | Self::Stopped => None,
         }
     }
 

@@ -1,8 +1,8 @@
 //! What a controller starts from, and what its node keeps from before a restart.
 
-use std::{fmt, net::SocketAddr, task::Waker, time::SystemTime};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, task::Waker, time::SystemTime};
 
-use cluster_core::{MemberState, NodeUpdate, Snapshot};
+use cluster_core::{Member, MemberState, NodeUpdate, Snapshot};
 use tracing::warn;
 
 use super::{
@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     desired::{DesiredNode, DesiredState, Sources},
+    holds::Holds,
     net::Interfaces,
 };
 
@@ -53,10 +54,10 @@ pub struct NodeStart {
     pub incarnation: Option<u64>,
     /// Changes that were made before a restart.
     pub update: NodeUpdate,
-    /// The reason for the node's own hold.
-    pub hold: Option<String>,
-    /// The reason for the machine's hold.
-    pub machine_hold: Option<String>,
+    /// The machine's holds.
+    pub holds: Holds,
+    /// What services were while they had their own daemons, since the machine booted.
+    pub former_nodes: Vec<Arc<Member>>,
     /// Whether the application is independent of this process.
     pub is_sidecar: bool,
     /// Whether the application says that it's ready.
@@ -77,18 +78,17 @@ impl Start {
     pub(super) fn local_node(&self, now: SystemTime) -> LocalNodeTracker {
         let node = self.desired.node.as_ref();
         let is_checked = node.is_some_and(DesiredNode::is_checked);
-        let is_same_boot = self.earlier.as_ref().is_none_or(|earlier| earlier.is_same_boot);
 
         // A machine that was cloned or has a new address counts as a different node.
         let saved = self.saved.local().filter(|member| node.is_none_or(|node| node.name == member.name));
-        let continued = if is_same_boot { saved } else { None };
-        let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
+        let continued = if self.is_same_boot() { saved } else { None };
+        let running = continued.filter(|it| was_running(it));
         let outlasting = if !self.node.is_sidecar {
             None
         } else if self.desired.attaches() {
             // The connector will report the incarnation, and the node has restarted only if that differs.
             continued
-        } else if is_checked || node.is_some_and(|node| !node.roles.is_empty()) {
+        } else if node.into_iter().chain(self.desired.services.values()).any(DesiredNode::outlives_daemon) {
             running
         } else {
             None
@@ -112,10 +112,45 @@ impl Start {
         {
             warn!(err = %error, "earlier changes of the local node are ignored");
         }
-        tracker.set_hold(self.node.hold.clone());
-        tracker.set_machine_hold(self.node.machine_hold.clone());
         tracker
     }
+
+    /// Returns the services' initial state.
+    pub(super) fn services(&self, now: SystemTime) -> BTreeMap<Arc<str>, LocalNodeTracker> {
+        let mut services = BTreeMap::new();
+        for (instance, node) in &self.desired.services {
+            let saved = match self.saved.members.get(&node.name).filter(|member| member.is_local()) {
+                Some(own) => self.is_same_boot().then_some(own),
+                None => self.node.former_nodes.iter().find(|member| member.name == node.name),
+            };
+            services.insert(Arc::clone(instance), new_service(node, saved.map(AsRef::as_ref), now));
+        }
+        services
+    }
+
+    fn is_same_boot(&self) -> bool {
+        self.earlier.as_ref().is_none_or(|earlier| earlier.is_same_boot)
+    }
+}
+
+/// Returns a service's initial state, which continues that of a member that was saved since the machine booted.
+pub(super) fn new_service(node: &DesiredNode, saved: Option<&Member>, now: SystemTime) -> LocalNodeTracker {
+    let running = saved.filter(|member| was_running(member) && node.outlives_daemon());
+    let incarnation = running.and_then(|member| member.incarnation).unwrap_or_else(|| incarnation_at(now));
+
+    let mut tracker = LocalNodeTracker::new(node.local_node().with_incarnation(incarnation));
+    tracker.set_sidecar();
+    if let Some(saved) = saved {
+        tracker.restore(saved);
+    }
+    if node.is_checked() {
+        tracker.await_check(running.is_some());
+    }
+    tracker
+}
+
+fn was_running(saved: &Member) -> bool {
+    matches!(saved.state, MemberState::Up | MemberState::Leaving)
 }
 
 impl Default for NodeStart {
@@ -124,8 +159,8 @@ impl Default for NodeStart {
         Self {
             incarnation: None,
             update: NodeUpdate::default(),
-            hold: None,
-            machine_hold: None,
+            holds: Holds::new(),
+            former_nodes: Vec::new(),
             is_sidecar: false,
             is_ready: true,
         }

@@ -1,7 +1,11 @@
-//! Runs the application's health check and its role checks, each on a task.
+//! Runs the local nodes' health checks and role checks, each on a task.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use futures_util::future::join;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -11,6 +15,7 @@ use tokio::{
 use crate::{
     check::{Application, CheckEvent, HealthCheck},
     controller::Input,
+    local_id::LocalId,
     roles::{RoleChecks, RoleResult},
 };
 
@@ -19,69 +24,132 @@ use crate::{
 /// a pause that we miss.
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A running check. Dropping it stops the check.
-#[derive(Debug)]
-pub(super) struct Checker {
-    events: mpsc::Receiver<CheckEvent>,
-    application: watch::Sender<Application>,
-    _task: JoinSet<()>,
+/// The running health checks.
+#[derive(Debug, Default)]
+pub(super) struct Checkers {
+    tasks: NodeTasks<CheckEvent>,
+    applications: BTreeMap<LocalId, watch::Sender<Application>>,
 }
 
-impl Checker {
-    pub(super) fn start(check: &dyn HealthCheck, application: Application) -> Self {
-        let (sender, events) = mpsc::channel(1);
-        let mut task = JoinSet::new();
+/// The running role checks.
+#[derive(Debug, Default)]
+pub(super) struct RoleCheckers {
+    tasks: NodeTasks<RoleResult>,
+    /// `None` while there are no roles.
+    watchdog_at: Option<Instant>,
+}
+
+/// Each node's tasks, whose results share one channel, so that waiting for them costs the same for any number of nodes.
+#[derive(Debug)]
+struct NodeTasks<T> {
+    /// Each node's tasks, with the serial number of their start.
+    running: BTreeMap<LocalId, (u64, JoinSet<()>)>,
+    starts: u64,
+    sender: mpsc::Sender<(LocalId, u64, T)>,
+    results: mpsc::Receiver<(LocalId, u64, T)>,
+}
+
+impl Checkers {
+    /// Starts a node's check, in place of any that runs.
+    pub(super) fn start(&mut self, id: LocalId, check: &dyn HealthCheck, application: Application) {
         let (application, receiver) = watch::channel(application);
-        task.spawn(check.run(receiver, sender));
-        Self { events, application, _task: task }
+        self.applications.insert(id.clone(), application);
+        self.tasks.start(id, |events| vec![check.run(receiver, events)]);
     }
 
-    /// Tells the check about a drain. Each request triggers a check right away, so that a restart that
+    pub(super) fn stop(&mut self, id: &LocalId) {
+        self.applications.remove(id);
+        self.tasks.running.remove(id);
+    }
+
+    /// Tells a check about a drain. Each request triggers a check right away, so that a restart that
     /// happened before the request isn't noticed later and taken as the end of the drain.
-    pub(super) fn set_draining(&self, application: Application) {
+    pub(super) fn set_draining(&self, id: &LocalId, application: Application) {
+        let Some(current) = self.applications.get(id) else { return };
         let draining = application.draining;
-        self.application.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
+        current.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
     }
 
     /// Waits for the next event. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<CheckEvent> {
-        self.events.recv().await
+    pub(super) async fn next(&mut self) -> Option<Input<'static>> {
+        self.tasks.next().await.map(|(id, event)| Input::Check(id, event))
     }
 }
 
-/// The running checks for all roles. Dropping this stops them.
-#[derive(Debug)]
-pub(super) struct RoleChecker {
-    results: mpsc::Receiver<RoleResult>,
-    watchdog_at: Instant,
-    _tasks: JoinSet<()>,
-}
-
-impl RoleChecker {
-    /// Starts the checks. For a role that the node has `held` so far, a single pass is enough to keep it.
-    pub(super) fn start(checks: &RoleChecks, held: &BTreeSet<String>) -> Self {
-        let (sender, results) = mpsc::channel(1);
-        let mut tasks = JoinSet::new();
-        for (role, check) in checks {
-            tasks.spawn(check.run(role.clone(), held.contains(role), sender.clone()));
+impl RoleCheckers {
+    /// Replaces a node's checks. For a role that has been `active` so far, a single pass is enough to keep it.
+    pub(super) fn start(&mut self, id: LocalId, checks: &RoleChecks, active: &BTreeSet<String>) {
+        if checks.is_empty() {
+            self.tasks.running.remove(&id);
+        } else {
+            self.tasks.start(id, |results| {
+                let checks = checks.iter();
+                checks
+                    .map(|(role, it)| it.run(role.clone(), active.contains(role), results.clone()))
+                    .collect()
+            });
         }
-        Self { results, watchdog_at: Instant::now() + WATCHDOG_INTERVAL, _tasks: tasks }
+
+        // A watchdog that is running stays as it is, or this could hide a pause from the other nodes' roles.
+        let watchdog_at = self.watchdog_at.unwrap_or_else(|| Instant::now() + WATCHDOG_INTERVAL);
+        self.watchdog_at = (!self.tasks.running.is_empty()).then_some(watchdog_at);
     }
 
-    /// Waits for a result, or for a pause to be noticed. Cancel safe.
+    /// Waits for a result, or for a pause to be noticed. Returns `None` at once if there are no roles. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Input<'static>> {
         loop {
+            let watchdog_at = self.watchdog_at?;
             // The watchdog goes first, because a result that was queued before a pause is stale.
             tokio::select! {
                 biased;
-                () = sleep_until(self.watchdog_at) => {}
-                result = self.results.recv() => return result.map(Input::Role),
+                () = sleep_until(watchdog_at) => {}
+                result = self.tasks.next() => return result.map(|(id, result)| Input::Role(id, result)),
             }
-            let is_late = self.watchdog_at.elapsed() >= WATCHDOG_INTERVAL;
-            self.watchdog_at = Instant::now() + WATCHDOG_INTERVAL;
+            let is_late = watchdog_at.elapsed() >= WATCHDOG_INTERVAL;
+            self.watchdog_at = Some(Instant::now() + WATCHDOG_INTERVAL);
             if is_late {
                 return Some(Input::Paused);
             }
         }
+    }
+}
+
+impl<T: Send + 'static> NodeTasks<T> {
+    /// Replaces a node's tasks. They send their results to the channel that `create` gets.
+    fn start<F>(&mut self, id: LocalId, create: impl FnOnce(mpsc::Sender<T>) -> Vec<F>)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.starts += 1;
+        let (sender, mut results) = mpsc::channel(1);
+        let checks = futures_util::future::join_all(create(sender));
+
+        let (shared, node, start) = (self.sender.clone(), id.clone(), self.starts);
+        let forward = async move {
+            while let Some(result) = results.recv().await {
+                let _stopping = shared.send((node.clone(), start, result)).await;
+            }
+        };
+
+        let mut task = JoinSet::new();
+        task.spawn(async move { drop(join(checks, forward).await) });
+        self.running.insert(id, (start, task));
+    }
+
+    /// Waits for the next result of a task that hasn't been replaced since. Cancel safe.
+    async fn next(&mut self) -> Option<(LocalId, T)> {
+        loop {
+            let (id, start, result) = self.results.recv().await?;
+            if self.running.get(&id).is_some_and(|(current, _)| *current == start) {
+                return Some((id, result));
+            }
+        }
+    }
+}
+
+impl<T> Default for NodeTasks<T> {
+    fn default() -> Self {
+        let (sender, results) = mpsc::channel(1);
+        Self { running: BTreeMap::new(), starts: 0, sender, results }
     }
 }

@@ -124,6 +124,7 @@ fn start_mortal(port: u16) -> Engine {
         disconnect_after: None,
     };
     let desired = DesiredState {
+        services: [].into(),
         takes_erlang: false,
         cluster: "death".to_owned(),
         node: Some(node),

@@ -27,6 +27,12 @@ fn up(name: &str, incarnation: u64, outlives_host: bool) -> LocalReport {
     LocalReport::Up(if outlives_host { identity.outliving_host() } else { identity })
 }
 
+/// Holds the node, or its machine.
+fn hold(tracker: &mut LocalNodeTracker, of_machine: bool, reason: &str) {
+    let name = if of_machine { HoldName::Machine } else { tracker.hold_name().unwrap() };
+    tracker.follow_holds(&[(name, reason.to_owned())].into());
+}
+
 /// Whether a report changes the local node.
 fn changes(tracker: &mut LocalNodeTracker, report: LocalReport) -> bool {
     let before = tracker.local().clone();
@@ -147,14 +153,14 @@ fn a_hold_outlasts_a_stop_hook_and_a_restart_of_the_application() {
     assert!(tracker.update(NodeUpdate::hold("new disks")).is_err(), "an embedded daemon restores nothing");
     tracker.set_sidecar();
     tracker.handle_check(CheckEvent::Started { ends: None }, true);
-    tracker.update(NodeUpdate::hold("new disks")).unwrap();
+    hold(&mut tracker, false, "new disks");
     tracker.update(NodeUpdate::draining(true)).unwrap();
     tracker.handle_check(CheckEvent::Ended, true);
     tracker.handle_check(CheckEvent::Started { ends: tracker.draining() }, true);
     assert!(tracker.local().leaving);
     assert_eq!(tracker.local().attributes["maintenance"], "new disks");
 
-    tracker.update(NodeUpdate::release()).unwrap();
+    tracker.follow_holds(&Holds::new());
     assert!(!tracker.local().leaving && tracker.local().attributes.is_empty());
 }
 
@@ -163,12 +169,7 @@ fn a_hold_applies_even_if_its_reason_does_not_fit() {
     for (bytes, has_reason, of_machine) in [(600, true, true), (680, false, true), (600, true, false)] {
         let mut tracker = tracker();
         tracker.update(NodeUpdate::attributes([("a".to_owned(), Some("x".repeat(bytes)))])).unwrap();
-        if of_machine {
-            tracker.set_machine_hold(Some("é".repeat(100)));
-        } else {
-            tracker.set_sidecar();
-            tracker.update(NodeUpdate::hold(&"é".repeat(100))).unwrap();
-        }
+        hold(&mut tracker, of_machine, &"é".repeat(100));
 
         let local = tracker.local();
         assert!(local.leaving && description_bytes(local) <= DESCRIPTION_BYTES_MAX);
@@ -214,8 +215,8 @@ fn a_start_drops_only_the_runtime_attributes_that_do_not_fit() {
 fn a_reload_shortens_the_reason_of_a_hold_that_no_longer_fits() {
     let mut tracker = tracker();
     tracker.set_sidecar();
-    tracker.update(NodeUpdate::hold(&"x".repeat(550))).unwrap();
-    tracker.check_room(&with_attribute(300), &RoleChecks::new()).unwrap();
+    hold(&mut tracker, false, &"x".repeat(550));
+    tracker.check_room(&with_attribute(300), &RoleChecks::new(), &LocalId::Daemon).unwrap();
     tracker.set_attributes(&with_attribute(300));
 
     let local = tracker.local();

@@ -1,6 +1,6 @@
 //! Finds out whether another user can change a file.
 //!
-//! The daemon trusts the files that it's pointed at, and doesn't use this. It's for files that a command finds by itself,
+//! The daemon trusts the files that it's pointed at. This is for files that it or a command finds by itself,
 //! or that belong to another user's daemon. Config files and plugins run code, so whoever can change them would get the
 //! caller's rights.
 
@@ -24,7 +24,7 @@ const OVERFLOW_UID: u32 = 65534;
 
 /// How another user can change a file, or redirect its path.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Exposure {
+pub(crate) enum Exposure {
     #[error("{} belongs to another user (uid {uid})", path.display())]
     OtherOwner { path: PathBuf, uid: u32 },
     #[error("other users can write to {} (mode {mode:04o})", path.display())]
@@ -35,27 +35,36 @@ pub(super) enum Exposure {
 
 /// Whether the members of root's group may change a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RootGroup {
+pub(crate) enum RootGroup {
     /// For plugins, which root often installs with a umask of 002.
     Trusted,
     Untrusted,
 }
 
 /// Checks that only root and this process's user can change a file or a directory, or any link or directory in its path.
-pub(super) fn check_protected(path: &Path, root_group: RootGroup) -> Result<(), Exposure> {
+pub(crate) fn check_protected(path: &Path, root_group: RootGroup) -> Result<(), Exposure> {
     // This reports a missing target, and rules out a loop of links.
     fs::metadata(path)?;
     follow(&mut PathBuf::new(), &std::path::absolute(path)?, root_group)
 }
 
 /// Checks that a file belongs to root or this process's user. For a link, both ends must.
-pub(super) fn check_owner(path: &Path) -> Result<(), Exposure> {
+pub(crate) fn check_owner(path: &Path) -> Result<(), Exposure> {
     check_entry_owner(path, &path.symlink_metadata()?)?;
     check_entry_owner(path, &path.metadata()?)
 }
 
+/// Whether only someone who can change a config file can have created a directory beside it.
+///
+/// Anyone can add an entry to a sticky directory, such as `/tmp` or a Kubernetes Secret's volume. So there, the directory
+/// has to exist, and have the right owner.
+pub(crate) fn has_trusted_owner(directory: &Path, config: &Path) -> bool {
+    let is_shared = is_sticky(&config.with_file_name("."));
+    !is_shared || check_owner(directory).is_ok() || share_owner(directory, config)
+}
+
 /// Whether a file belongs to the owner of another. For a link, both ends must.
-pub(super) fn share_owner(path: &Path, other: &Path) -> bool {
+fn share_owner(path: &Path, other: &Path) -> bool {
     let Ok(other) = other.metadata() else { return false };
     [path.symlink_metadata(), path.metadata()]
         .into_iter()
@@ -63,12 +72,12 @@ pub(super) fn share_owner(path: &Path, other: &Path) -> bool {
 }
 
 /// Whether a directory is sticky, like `/tmp`. Anyone can usually create files there, but not replace those of others.
-pub(super) fn is_sticky(directory: &Path) -> bool {
+pub(crate) fn is_sticky(directory: &Path) -> bool {
     directory.metadata().is_ok_and(|metadata| metadata.mode() & STICKY != 0)
 }
 
 /// Whether every user may write to a file or a directory.
-pub(super) fn is_world_writable(path: &Path) -> bool {
+pub(crate) fn is_world_writable(path: &Path) -> bool {
     path.metadata().is_ok_and(|metadata| metadata.mode() & OTHERS_WRITE != 0)
 }
 

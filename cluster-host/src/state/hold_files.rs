@@ -1,0 +1,334 @@
+//! The holds' files, each of which has its hold's reason. They are in one directory, which all of a machine's daemons follow,
+//! and which any of them can write to.
+//!
+//! A change takes effect before it's saved, because a failing disk is a common reason for a hold.
+
+mod file;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
+
+use libcluster_engine::{DesiredState, EngineHandle, HoldName, Holds};
+use tokio::{
+    sync::{Mutex, MutexGuard, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
+use tracing::{info, warn};
+
+use self::file::Entry;
+pub(crate) use self::file::NO_REASON;
+use super::saver::{WRITE_MAX, no_response};
+use crate::io::atomic_file::remove_if_present;
+
+/// The longest reason for the machine's hold. It has to fit in each node's 700 bytes, next to its other attributes.
+pub(crate) const REASON_BYTES_MAX: usize = 200;
+/// How often the files are read, or a failed write is repeated. Unlike inotify, polling can't run out of watches.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// One daemon's view of the machine's holds. Its thread ends when the last clone is dropped.
+#[derive(Debug, Clone)]
+pub(crate) struct HoldFiles {
+    state: watch::Sender<State>,
+    wake: mpsc::SyncSender<()>,
+    /// Without one, no hold can be saved.
+    directory: Option<Arc<Path>>,
+    /// Taken while a hold is passed between the files and the engine.
+    turn: Arc<Mutex<()>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct State {
+    holds: Holds,
+    /// The changes that this daemon has made, and that the files don't have yet.
+    unsaved: BTreeMap<HoldName, Change>,
+    /// The entries that are [foreign](Entry::Foreign), so that each is logged once.
+    ignored: BTreeSet<HoldName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Change {
+    reason: Option<String>,
+    /// Why the last write has failed. It will be repeated.
+    error: Option<String>,
+}
+
+impl HoldFiles {
+    /// Reads the holds, and starts following them.
+    pub(crate) fn open(directory: Option<&Path>) -> io::Result<Self> {
+        let (wake, woken) = mpsc::sync_channel(1);
+        let state = watch::Sender::new(State::default());
+        let directory = directory.map(Arc::<Path>::from);
+        sync(&state, directory.as_deref());
+        let files = Self { state: state.clone(), wake, directory: directory.clone(), turn: Arc::default() };
+
+        // Nothing waits for this thread, so a disk that hangs can't keep the daemon from exiting.
+        thread::Builder::new().name("hold".to_owned()).spawn(move || {
+            while woken.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+                sync(&state, directory.as_deref());
+            }
+        })?;
+        Ok(files)
+    }
+
+    pub(crate) fn current(&self) -> Holds {
+        self.state.borrow().holds.clone()
+    }
+
+    /// Returns the reason for a hold, if there is one.
+    pub(crate) fn reason(&self, name: &HoldName) -> Option<String> {
+        self.state.borrow().holds.get(name).cloned()
+    }
+
+    /// Returns where a hold is stored.
+    pub(crate) fn path(&self, name: &HoldName) -> Option<PathBuf> {
+        Some(self.directory.as_ref()?.join(name.to_string()))
+    }
+
+    /// Sets or cancels a hold, and starts saving that.
+    pub(crate) fn set(&self, name: HoldName, reason: Option<String>) {
+        self.state.send_modify(|state| {
+            match reason.clone() {
+                Some(reason) => state.holds.insert(name.clone(), reason),
+                None => state.holds.remove(&name),
+            };
+            state.unsaved.insert(name, Change { reason, error: None });
+        });
+        let _already_woken = self.wake.try_send(());
+    }
+
+    /// Keeps the engine's holds from being replaced until the guard is dropped.
+    pub(crate) async fn turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().await
+    }
+
+    /// Gives the engine the current holds.
+    pub(crate) async fn apply_to(&self, engine: &EngineHandle) {
+        // They're read during the turn, so the last ones to reach the controller are the newest.
+        let _turn = self.turn().await;
+        engine.set_holds(self.current()).await;
+    }
+
+    /// Waits a few seconds for the last change of a hold to be saved, and returns why it isn't.
+    pub(crate) async fn wait_saved(&self, name: &HoldName) -> Result<(), String> {
+        let mut state = self.state.subscribe();
+        let has_result = |state: &State| state.unsaved.get(name).is_none_or(|change| change.error.is_some());
+        let Ok(Ok(state)) = timeout(WRITE_MAX, state.wait_for(has_result)).await else {
+            return Err(no_response().to_string());
+        };
+        state.unsaved.get(name).and_then(|change| change.error.clone()).map_or(Ok(()), Err)
+    }
+
+    /// Returns the changes that couldn't be saved, each with the reason.
+    pub(crate) fn save_errors(&self) -> Vec<(HoldName, String)> {
+        let state = self.state.borrow();
+        state
+            .unsaved
+            .iter()
+            .filter_map(|(name, change)| Some((name.clone(), change.error.clone()?)))
+            .collect()
+    }
+
+    /// Returns a future that is ready once anything has changed after this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut state = self.state.subscribe();
+        async move {
+            let _never_closed = state.changed().await;
+        }
+    }
+
+    /// Keeps the nodes held through a reload. One whose service or port changes gets a hold under its new name, and a new
+    /// service gets the one that its own daemon had. Returns the holds to cancel once the reload has been applied.
+    pub(crate) async fn carry_over(&self, old: &DesiredState, new: &DesiredState) -> Vec<HoldName> {
+        let mut outdated = Vec::new();
+        let services = new.services.iter().filter_map(|(name, node)| Some((old.services.get(name)?, node)));
+        for (old, new) in old.node.as_ref().zip(new.node.as_ref()).into_iter().chain(services) {
+            if let Some(reason) = self.reason(&old.hold_name()).filter(|_| old.hold_name() != new.hold_name())
+            {
+                self.set(new.hold_name(), Some(reason));
+                outdated.push(old.hold_name());
+            }
+        }
+        outdated.retain(|name| {
+            new.node.iter().chain(new.services.values()).all(|node| node.hold_name() != *name)
+        });
+
+        let added = new.services.iter().filter(|(name, _)| !old.services.contains_key(*name));
+        let added = Vec::from_iter(added.map(|(name, node)| (name.to_string(), node.hold_name())));
+        if !added.is_empty() {
+            let (files, cluster) = (self.clone(), new.cluster.clone());
+            let import =
+                move || added.into_iter().for_each(|(name, hold)| files.import(&name, &cluster, None, &hold));
+            let _disk_hangs = timeout(WRITE_MAX, spawn_blocking(import)).await;
+        }
+        outdated
+    }
+
+    /// Takes over the file `OWNER@CLUSTER.hold`, in which a daemon kept its node's hold before 0.3. That was next to the
+    /// machine's, or in a configured `state_directory`. This blocks.
+    pub(crate) fn import(&self, owner: &str, cluster: &str, state_directory: Option<&Path>, name: &HoldName) {
+        let file_name = format!("{owner}@{cluster}.hold").replace('/', "_");
+        for former in
+            state_directory.into_iter().chain(self.directory.as_deref()).map(|it| it.join(&file_name))
+        {
+            if let Some(Entry::Hold(reason)) = file::read(&former, None) {
+                let is_saved = self.import_reason(name.clone(), reason);
+                if is_saved && let Err(error) = remove_if_present(&former) {
+                    let help = "delete it, or the hold returns when the daemon restarts";
+                    warn!(file = %former.display(), err = %error, help, "cannot remove a hold's former file");
+                }
+            }
+        }
+    }
+
+    /// Takes over a hold that was stored elsewhere. Returns whether it's saved here now. This blocks.
+    pub(crate) fn import_reason(&self, name: HoldName, reason: String) -> bool {
+        info!(hold = %name, reason, "hold taken over from an earlier release");
+        let is_saved = file::save(self.path(&name).as_deref(), Some(&reason)).is_ok();
+        self.set(name, Some(reason));
+        is_saved
+    }
+}
+
+/// Writes this daemon's changes, and reads those of the others.
+fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
+    let before = state.borrow().clone();
+    let mut results = Vec::new();
+    for (name, change) in &before.unsaved {
+        let path = directory.map(|directory| directory.join(name.to_string()));
+        results.push((name, change, file::save(path.as_deref(), change.reason.as_deref())));
+    }
+    let entries = directory.and_then(|directory| read_all(directory, &before.holds));
+
+    state.send_if_modified(|state| {
+        let earlier = state.clone();
+        for (name, written, result) in results {
+            // A result from the disk must not undo a change that was made since.
+            if let Some(change) = state.unsaved.get_mut(name).filter(|change| *change == written) {
+                change.error = result.err();
+                if change.error.is_none() {
+                    state.unsaved.remove(name);
+                }
+            }
+        }
+        if let Some((directory, entries)) = directory.zip(entries) {
+            state.follow(directory, entries);
+        }
+        *state != earlier
+    });
+}
+
+/// Returns the directory's holds, or `None` if it can't be read. A fault must not put anything back into service.
+fn read_all(directory: &Path, known: &Holds) -> Option<BTreeMap<HoldName, Entry>> {
+    let files = match fs::read_dir(directory) {
+        Ok(files) => files,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(BTreeMap::new()),
+        Err(_) => return None,
+    };
+
+    let mut entries = BTreeMap::new();
+    for file in files {
+        let file = file.ok()?;
+        if let Some(name) = file.file_name().to_str().and_then(HoldName::parse)
+            && let Some(entry) = file::read(&file.path(), known.get(&name))
+        {
+            entries.insert(name, entry);
+        }
+    }
+    Some(entries)
+}
+
+impl State {
+    /// Takes the holds from the files, except where this daemon has a newer change.
+    fn follow(&mut self, directory: &Path, entries: BTreeMap<HoldName, Entry>) {
+        let logged = std::mem::take(&mut self.ignored);
+        self.holds.retain(|name, _| self.unsaved.contains_key(name));
+
+        for (name, entry) in entries.into_iter().filter(|(name, _)| !self.unsaved.contains_key(name)) {
+            match entry {
+                Entry::Hold(reason) => drop(self.holds.insert(name, reason)),
+                Entry::Foreign => {
+                    if !logged.contains(&name) {
+                        let file = directory.join(name.to_string());
+                        let help = "remove it, and use 'cluster-host hold'; don't let other users write to its directory";
+                        warn!(file = %file.display(), help, "ignoring a hold that isn't a regular file of this user or root");
+                    }
+                    self.ignored.insert(name);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use test_support::wait_for;
+
+    use super::*;
+
+    fn web() -> HoldName {
+        HoldName::parse("hold.web.8080").unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_hold_that_cannot_be_saved_applies_and_reaches_the_other_daemons_later() {
+        let home = tempfile::tempdir().unwrap();
+        let directory = home.path().join("machine");
+        fs::write(&directory, "a file is in the way").unwrap();
+        let [one, other] = [(); 2].map(|()| HoldFiles::open(Some(&directory)).unwrap());
+
+        one.set(web(), Some("disk".to_owned()));
+        one.wait_saved(&web()).await.unwrap_err();
+        assert_eq!((one.reason(&web()).as_deref(), other.reason(&web())), (Some("disk"), None));
+
+        fs::remove_file(&directory).unwrap();
+        wait_for("the hold", || other.reason(&web()).filter(|reason| reason == "disk"));
+        other.set(web(), None);
+        wait_for("the release", || one.reason(&web()).is_none().then_some(()));
+    }
+
+    #[test]
+    fn a_link_or_a_directory_is_no_hold() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("hold");
+        let reason = || HoldFiles::open(Some(home.path())).unwrap().reason(&HoldName::Machine);
+        fs::write(home.path().join("private"), "marker").unwrap();
+
+        std::os::unix::fs::symlink("private", &file).unwrap();
+        assert_eq!(reason(), None);
+        fs::remove_file(&file).unwrap();
+        fs::create_dir(&file).unwrap();
+        assert_eq!(reason(), None);
+
+        fs::remove_dir(&file).unwrap();
+        fs::rename(home.path().join("private"), &file).unwrap();
+        assert_eq!(reason().as_deref(), Some("marker"));
+    }
+
+    #[test]
+    fn the_file_of_an_earlier_release_is_only_removed_once_its_hold_is_saved() {
+        let home = tempfile::tempdir().unwrap();
+        let (machine, former) = (home.path().join("machine"), home.path().join("web@shop.hold"));
+        fs::write(&former, "restoring a backup\n").unwrap();
+        fs::write(&machine, "a file is in the way").unwrap();
+
+        let files = HoldFiles::open(Some(&machine)).unwrap();
+        files.import("web", "shop", Some(home.path()), &web());
+        assert_eq!((files.reason(&web()).as_deref(), former.exists()), (Some("restoring a backup"), true));
+        drop(files);
+
+        let machine = home.path().join("writable");
+        HoldFiles::open(Some(&machine)).unwrap().import("web", "shop", Some(home.path()), &web());
+        assert_eq!(fs::read_to_string(machine.join("hold.web.8080")).unwrap(), "restoring a backup\n");
+        assert!(!former.exists());
+    }
+}
