@@ -190,9 +190,11 @@ defmodule ClusterHost do
   @typedoc """
   Selects among a service's instances. `tag` is a tag or a role, and they need all of the `attributes`. `prefer: :zone` returns
   those in this node's zone, or all of them if there are none. With `peers: true`, you get the unhealthy ones too.
+  `port: :metrics` returns those that have that named port, with it in their address.
   """
   @type endpoints_option ::
           {:tag, String.t() | atom()}
+          | {:port, String.t() | atom()}
           | {:attributes, keyword() | map()}
           | {:prefer, atom() | String.t() | {atom() | String.t(), term()}}
           | {:peers, boolean()}

@@ -13,6 +13,7 @@
 
 -type service() :: unicode:chardata() | atom().
 -type option() :: {tag, term()} |
+                  {port, term()} |
                   {peers, boolean()} |
                   {attributes, map() | [{term(), term()}]} |
                   {prefer, term() | {term(), term()}}.
@@ -80,10 +81,10 @@ parameters({attributes, Attributes}) when is_list(Attributes) ->
     lists:map(fun(Pair) -> [<<"attribute">>, pair(Pair)] end, Attributes);
 parameters({prefer, {_, _} = Pair}) ->
     [[<<"prefer">>, pair(Pair)]];
-parameters({Name, Value}) when Name =:= tag; Name =:= peers; Name =:= prefer ->
+parameters({Name, Value}) when Name =:= tag; Name =:= port; Name =:= peers; Name =:= prefer ->
     [[atom_to_binary(Name, utf8), cluster_host_config:text(Value)]];
 parameters(Option) ->
-    Text = io_lib:format("~0tp is not an option; use tag, peers, attributes or prefer", [Option]),
+    Text = io_lib:format("~0tp is not an option; use tag, port, peers, attributes or prefer", [Option]),
     error({invalid_query, unicode:characters_to_binary(Text)}).
 
 
