@@ -198,6 +198,7 @@ fn the_local_pod_terminates() {
     }
 }
 
+/// Without a connector, an unready pod isn't `up` on its own daemon either.
 #[test]
 fn the_local_pod_is_not_ready() {
     let mut cluster = Scenario::with(NONE, "a");
@@ -244,6 +245,7 @@ fn a_list_gives_the_local_node_neither_a_hold_nor_a_role() {
     assert_eq!(Vec::from_iter(snapshot.members["me@h"].attributes.iter()), [("zone", "north")]);
 }
 
+/// With `prune.leaving`, the local node isn't `up` while the list only has other nodes with its basename.
 #[test]
 fn the_service_does_not_select_the_local_pod() {
     let list = |cluster: &mut Scenario, name: &str| {
@@ -310,6 +312,8 @@ fn a_new_incarnation_keeps_the_readiness_of_its_pod_until_the_source_has_answere
     }
 }
 
+/// The member is `down` until it has a new connection, even if it answers sooner. Only a daemon that has restarted
+/// without its state trusts the old connection.
 #[test]
 fn a_dead_machine_is_replaced_under_the_same_name() {
     let lose = |connect| {
@@ -437,6 +441,7 @@ fn a_source_removes_a_node_before_it_stops() {
     }
 }
 
+/// With `prune.leaving`, the member is `leaving` until the list's topology removes it, and then `up` again.
 #[test]
 fn a_list_drops_a_node_that_gossip_keeps() {
     for connect in [NONE, Tcp, Beam] {
@@ -468,6 +473,8 @@ fn a_list_drops_a_node_that_gossip_keeps() {
     }
 }
 
+/// A daemon never removes its own node. What the list last said about it stands until a restart or a new source.
+/// With `prune.leaving`, the node is usually `leaving`.
 #[test]
 fn a_list_drops_the_local_node_for_good() {
     type Removal = fn(&mut Scenario);
@@ -657,6 +664,8 @@ fn a_topology_is_renamed() {
     }
 }
 
+/// The other name's members still come and go. A node that was gone before a restart or a new source could belong to
+/// either name, so rule 3 keeps it.
 #[test]
 fn one_of_two_dns_names_never_answers_again() {
     let mut cluster = Scenario::new(NONE);
@@ -1571,6 +1580,7 @@ fn all_seeds_are_gone() {
     assert_eq!(cluster.membership.snapshot().topologies.values().next().unwrap().health, Health::Degraded);
 }
 
+/// The node is `discovered` until no answering seed lists it, and is neither dialed nor restored.
 #[test]
 fn a_seed_names_a_node_that_has_died() {
     let mut cluster = Scenario::with_seeds(Allow::default());
@@ -1579,6 +1589,7 @@ fn a_seed_names_a_node_that_has_died() {
     cluster.check("a");
 }
 
+/// Losing several machines at once, or the last few, isn't flapping, unless only one remote member was answering.
 #[test]
 fn the_daemon_is_cut_off_twice_within_a_minute() {
     let mut cluster = Scenario::with_detector(NONE, false, "a/1 b/1");
