@@ -12,6 +12,8 @@
 //!
 //! A new hook only sees future events. A hook with `debounce` receives only resyncs: one when it starts, and one after
 //! each burst of events.
+//!
+//! A hook keeps a position in the log rather than a queue of events, because it can fail for a whole day.
 
 mod checkpoint;
 mod cloud_event;

@@ -21,7 +21,8 @@ pub struct TestedHosts {
 #[derive(Debug, Default)]
 pub(super) struct Paths {
     /// Where the member's datagrams have come from, oldest first. They are authenticated, whereas any machine can
-    /// answer a test: containers on different hosts often have the same address on a local bridge.
+    /// answer a test: containers on different hosts often have the same address on a local bridge. The order is
+    /// kept, because following the latest datagram would make the endpoint flap.
     heard_at: Vec<IpAddr>,
     pub(super) tested: TestedHosts,
 }

@@ -27,6 +27,9 @@
 //! **Invariant:** data from a node appears in the document only as text. The content security policy enforces
 //! this: the browser runs only these scripts, creates no elements from strings, and sends no requests to other
 //! servers.
+//!
+//! The page has no build step, so Cargo is all that the daemon needs. `make lint-all` checks the types in its script's
+//! comments against `openapi.json`.
 
 use axum::{
     Router,

@@ -5,6 +5,8 @@
 //! would block a server that handles one client at a time, though. So we run a *trial*: we only go on keeping
 //! connections if the server answers a second one while the first is open. A failed trial is repeated with a
 //! backoff of up to an hour.
+//!
+//! A pidfd would show a crash too, but it needs the application's process namespace, which a sidecar doesn't have.
 
 use std::{pin::pin, time::Duration};
 

@@ -14,6 +14,8 @@
 //! 0a4d55a8 {"removed":"b@h"}              each one that is gone
 //! 9e107d9d {"header":{"format":1,…}}      overrides the first line
 //! ```
+//!
+//! The journal is text because people read it, although that makes it a third larger than a binary format.
 
 use std::{
     io::{self, Write},

@@ -2,7 +2,8 @@
 //!
 //! A ping's number is its send time on the sender's monotonic clock, like a timestamp in [RFC
 //! 7323](https://www.rfc-editor.org/rfc/rfc7323#section-3). A reply therefore shows its own age, and we need no table
-//! of pings in flight.
+//! of pings in flight. Only the ack of a recent ping proves that a peer is alive. That takes twice as many datagrams as
+//! trusting any message, but nothing has to guess how fresh a message is.
 
 use std::time::{Duration, Instant};
 

@@ -45,7 +45,7 @@ pub struct LocalNode {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// Whether the failure detector is watching all members. If so, heartbeats are only needed for
-    /// discovery, and can be infrequent.
+    /// discovery, and can be infrequent. Having a detector isn't enough for that, because the members' secrets may differ.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,
     /// The port on which other daemons can reach the failure detector, if this daemon runs one. Heartbeats can carry

@@ -24,6 +24,8 @@
 //! its key. The spare flag is only known when the datagram is sent, so an initiation ends with a MAC like WireGuard's
 //! `mac1`, and a message has the flag in its nonce.
 //!
+//! Only answers go to a datagram's source, which may be a temporary address or a NAT mapping.
+//!
 //! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
 //! [Noise]: https://noiseprotocol.org/noise.html
 //! [RFC 7296]: https://www.rfc-editor.org/rfc/rfc7296#section-2.21.4

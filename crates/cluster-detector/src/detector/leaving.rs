@@ -3,7 +3,8 @@
 //! A *goodbye* is a node's last description. Whoever receives it remembers the *departure*, and tells any daemon that
 //! asks about the node as a witness. That daemon passes it on, in case others have missed the goodbye too. Such
 //! second-hand news never takes a member down: it only applies to a peer that doesn't answer our own probe, and turns
-//! its death into a departure. The [crate documentation](crate#terms) defines the other terms.
+//! its death into a departure. After all, the witness may have missed the node's return. The
+//! [crate documentation](crate#terms) defines the other terms.
 
 use std::time::Instant;
 

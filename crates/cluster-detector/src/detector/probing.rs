@@ -2,6 +2,10 @@
 //!
 //! [`probe`] weighs one probe's evidence, and [`round`] decides what it sends. This file carries that out for all running
 //! probes, within the [`budget`]. The [crate documentation](crate#terms) defines probes, rounds, witnesses and alerts.
+//!
+//! A slow peer whose TCP port answers is pinged less, or a throttled cluster would never catch up. Its kernel answers
+//! on that port at no cost to the daemon. For the same reason, we only search other ports early on a machine that nodes
+//! share. Fewer substitute observers, or a queue for handshakes, would gain nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

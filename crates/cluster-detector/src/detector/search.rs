@@ -4,6 +4,9 @@
 //! cluster did that, a dead member would cost more the larger the cluster is, and a slow one would be buried in pings
 //! when it returns. So each interval has only a few searchers, picked at random, and whoever finds a peer tells the
 //! others. The [crate documentation](crate#terms) defines the terms.
+//!
+//! Without sharing the search, three dead members would add 70 % to the idle traffic. The searchers are random, because
+//! assigning them would only work if all daemons had the same list.
 
 use std::time::{Duration, Instant};
 

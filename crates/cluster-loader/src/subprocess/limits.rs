@@ -37,7 +37,7 @@ impl Limits {
         }
     }
 
-    /// Applies the limits to this process.
+    /// Applies the limits to this process. There's none on child processes, because `RLIMIT_NPROC` counts all of the user's.
     pub(crate) fn apply(self) -> io::Result<()> {
         limit(Resource::Core, self.core_bytes_max)?;
         limit(Resource::Nofile, FILES_MAX)?;

@@ -2,6 +2,8 @@
 //!
 //! The instance runs on its own thread, in a runtime whose clock is paused. That thread blocks whenever the
 //! test isn't waiting.
+//!
+//! The thread that starts the instance sets its clock, which keeps the clock out of the ABI.
 
 use std::{
     cell::RefCell,
