@@ -42,19 +42,19 @@ BENCHMARKS = {
         name: [[TARGET / "release" / name]]
         for name in "plugin_process footprint sse strategies kubernetes erlang".split()
     },
-    "newcomer": [["scripts/isolated.sh", *PYTHON, "tests.lab.newcomer", "--program", BUNDLE]],
-    "scale": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
-    "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
-    "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
-    "state": [[*PYTHON, "tests.lab.state", *PROGRAM]],
+    "newcomer": [["scripts/isolated.sh", *PYTHON, "benches.newcomer", "--program", BUNDLE]],
+    "scale": [[*WITH_NEW_OTP, *PYTHON, "benches.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
+    "proxies": [[*PYTHON, "benches.proxies", *PROGRAM]],
+    "load": [[*PYTHON, "benches.load", *PROGRAM]],
+    "state": [[*PYTHON, "benches.state", *PROGRAM]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
-    "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
-    "many_nodes": [[*PYTHON, "tests.lab.many_nodes", "--directory", TARGET / "many-nodes"]],
-    "overload": [[*PYTHON, "tests.lab.overload", *PROGRAM, "--jobs", "2"]],
-    "deploys": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
+    "library": [[*PYTHON, "benches.library", "--programs", TARGET / "library/debug"]],
+    "many_nodes": [[*PYTHON, "benches.many_nodes", "--directory", TARGET / "many-nodes"]],
+    "overload": [[*PYTHON, "benches.overload", *PROGRAM, "--jobs", "2"]],
+    "deploys": [[*WITH_NEW_OTP, *PYTHON, "benches.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
     "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
-    "tuning": [[*PYTHON, "tests.lab.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],
-    "detector": [[*PYTHON, "tests.lab.detector", *options.split()] for options in DETECTOR_RUNS],
+    "tuning": [[*PYTHON, "benches.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],
+    "detector": [[*PYTHON, "benches.detector", *options.split()] for options in DETECTOR_RUNS],
 }
 
 

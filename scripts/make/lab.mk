@@ -21,7 +21,7 @@ lab-%:
 .PHONY: lab-detector
 lab-detector: plugins setup-bench #: Measure the failure detector next to Serf and memberlist
 	$(BUILD_BUNDLE)
-	$(LAB).detector --program "$(PROGRAM)" --bundle "$(BUNDLE)" $(OPTIONS)
+	python3 -B -m benches.detector --program "$(PROGRAM)" --bundle "$(BUNDLE)" $(OPTIONS)
 
 .PHONY: lab-docker
 lab-docker: debug setup-tests #: The Compose example on Docker and Swarm. Needs root, Debian 12 and micromamba

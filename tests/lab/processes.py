@@ -3,6 +3,7 @@
 import ctypes
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from tests.lab import ROOT
 from tests.lab.clock import now
 
 PR_SET_PDEATHSIG = 1
@@ -24,6 +26,18 @@ def become_root():
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if os.geteuid() != 0:
         os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+
+
+def isolate() -> None:
+    """Starts this suite again in namespaces with only a loopback interface, unless it has done so already."""
+    if "LAB_IS_ISOLATED" not in os.environ:
+        os.environ["LAB_IS_ISOLATED"] = "1"
+        os.execv(ROOT / "scripts/isolated.sh", ["isolated.sh", *sys.orig_argv])
+
+
+def raise_file_limit() -> None:
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
 
 
 def enter_mount_namespace():

@@ -1,4 +1,4 @@
-//! The Rust node of the `scale` benchmark. `tests/lab/scale/embedded.py` describes its input and output.
+//! The Rust node of the `scale` benchmark. `benches/scale/embedded.py` describes its input and output.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 

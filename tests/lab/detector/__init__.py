@@ -1,1 +1,1 @@
-"""The failure detector's benchmark and its network tests."""
+"""The failure detector under the faults of real networks. benches/detector measures the same clusters."""

@@ -1,267 +1,55 @@
-"""Measures how soon and how accurately a dead node is reported, next to Serf and memberlist.
+"""Tests the failure detector and gossip under the faults of real networks. The exit code is 1 if a case fails.
 
-Each node is a process in its own network namespace. The set-ups of one size run at the same time, and begin each step
-together. Results are appended to a file, and the report shows the latest result of each step. The exit code is 1 if a
-step fails.
-
-steps:
-  timing    rest              packets, CPU time and memory without faults
-            tags, drain       time until a new attribute, or draining, reaches all nodes
-            kill, hole, stop  time until all survivors report kill -9, a power loss, or a frozen process
-            deaf              the same for a node that sends, but receives nothing
-            split             time until two halves are one cluster again
-  accuracy  link, loss, busy  false reports with one broken link, 30 % packet loss, or busy cores
-            pause             false reports if a process is frozen for 3 s
-            blip, outage      reports if a node has no network for 0.5 s, or for 3 s
-  changes   roll              packets and CPU time of ten restarts; in this group, the set-ups take turns
-            zone              time and packets if a third of the machines is cut off
-            cold              packets and CPU time until nodes that start together are one cluster
-  join                        time of a join with seeds after 200 replacements, in new clusters
-  cases                       faults of real networks, each in a small cluster of its own
-  beam                        power loss among five Elixir nodes, with and without `disconnect_after`
-  curve                       time to report a death, and longest outage survived, for four settings of each program
-  tuned                       50 nodes, next to memberlist with its defaults and tuned to our speed
-
-In `join` and in the cases that need seeds, a seed replaces gossip. With --test, the cases are tests: Serf does
-not run, no result is saved, and the exit code is 1 if a case fails.
+Each case has a small cluster of its own. In the cases that need seeds, a seed replaces gossip.
 """
 
 import argparse
-import multiprocessing
-import os
-import resource
-import shutil
 import sys
-import tempfile
-from datetime import datetime, timezone
-from pathlib import Path
 
-from tests.lab import ROOT
-from tests.lab.detector import plot, report, results, steps, suite, tuning
-from tests.lab.detector.cases import CASES, faketime_library
-from tests.lab.detector.cluster import Cluster, CommandError, NodeError
-from tests.lab.detector.setups import BEAM_SETUPS, CURVE_SETUPS, GENERAL_SETUPS, SETUPS
-from tests.lab.network import NODES_MAX, neighbours_max, nftables
-from tests.lab.processes import become_root, end_with_parent
+from tests.lab.detector.cases import CASES
+from tests.lab.detector.options import BUILD_FIX, Parser, prepare
+from tests.lab.detector.setups import CASE_SETUPS
+from tests.lab.detector.suite import run_all
 
-# Progress of a set-up that has ended, so that the others do not wait for it.
-ENDED = 1000
-# A fixed list cannot follow new addresses.
-JOIN_SETUPS = ("gossip", "seed", "serf")
-# ARP entries of all cases together. Most of them are for absent hosts.
-CASES_NEIGHBOURS = 8192
+LOG_TAIL_LINES = 12
 
 
-def main():
-    options = parse_arguments()
-    if options.check:
-        prepare(options, set(options.steps))
-        return 0
-    if options.test:
-        prepare(options, {"cases"})
-        return 0 if suite.test(options) else 1
-    succeeded = options.report or measure(options)
-    if not options.results.exists():
-        sys.exit(f"error: {options.results} has no results")
-    latest = results.Results(options.results)
-    if points := tuning.points(latest):
-        options.plot.write_text(plot.render(points))
-    print(report.render(latest))
-    return 0 if succeeded else 1
-
-
-def parse_arguments():
-    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-    parser = argparse.ArgumentParser(
-        prog=__package__,
-        description=__doc__,
-        epilog="\n".join(["cases:", *(f"  {name:22}{case.label}" for name, case in CASES.items())]),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-
-    def option(flag, default, text, **more):
-        shown = " ".join(map(str, default)) if isinstance(default, list) else default
-        parser.add_argument(flag, default=default, help=f"{text} (default: {shown or 'none'})", **more)
-
-    def path(text):
-        return Path(text).absolute()
-
-    all_steps = [*steps.GROUPS, "join", "cases", "beam", "curve", "tuned"]
-    parser.add_argument(
-        "--steps",
-        help="steps or groups (default: all; with --cases, only the cases)",
-        nargs="+",
-        choices=[*all_steps, *steps.STEPS],
-        metavar="STEP",
-    )
-    parser.add_argument("--cases", help="cases (default: all)", nargs="+", choices=CASES, metavar="CASE")
-    parser.add_argument("--test", action="store_true", help="run the cases as tests")
-    option("--nodes", [50], "sizes of the clusters", nargs="+", type=int)
-    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=GENERAL_SETUPS)
-    option("--program", target / "release/cluster-host-bare", "the daemon", type=path)
-    option("--plugins", ROOT / "plugins", "directory with the plugins for gossip and epmd", type=path)
-    option("--bundle", target / "release/cluster-host", "the program of the package for Elixir", type=path)
-    option("--serf", "serf", "the program of Serf")
-    option("--memberlist", target / "bench/memberlist", "the program in benches/memberlist", type=path)
-    option("--results", target / "bench/failure-detection.jsonl", "raw results; the logs are next to them", type=path)
-    option("--plot", target / "bench/failure-detection.svg", "file of the plot", type=path)
-    for step, seconds in dict(rest=80, link=40, busy=20, loss=300, split=90).items():
-        option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
-    option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
-    option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")
-    parser.add_argument(
-        "--without-detector", action="store_true", help="measure the strategies alone; seeds need the detector"
-    )
-    parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
-    parser.add_argument("--check", action="store_true", help="measure nothing; check the tools and the ARP table")
+def main() -> int:
+    parser = Parser(__package__, __doc__, CASE_SETUPS, ["gossip", "list"])
+    parser.add_argument("--test", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if not all(steps.NODES_MIN <= size <= NODES_MAX for size in options.nodes):
-        parser.error(f"--nodes must be from {steps.NODES_MIN} to {NODES_MAX}")
-    options.steps = options.steps or (["cases"] if options.cases else all_steps)
-    if options.test:
-        options.setups = [name for name in options.setups if name != "serf"]
-    return options
+    prepare(options, {options.program: BUILD_FIX}, has_cases=True)
+    return 0 if test(options) else 1
 
 
-def measure(options):
-    """Returns whether all steps ran."""
-    names = {name for choice in options.steps for name in steps.GROUPS.get(choice, [choice])}
-    chosen = [step for step in steps.ORDER if step.__name__ in names]
-    prepare(options, names)
-    outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
-    if changes := [step for step in steps.CHANGES_OF_CLUSTERS if step.__name__ in names]:
-        outcomes += [
-            run_together(options, [setup], size, changes) for size in options.nodes for setup in options.setups
-        ]
-    if "join" in names:
-        setups = [name for name in options.setups if name in JOIN_SETUPS]
-        outcomes += [run_together(options, setups, size, [steps.join]) for size in options.nodes]
-    if "cases" in names:
-        outcomes.append(suite.measure(options))
-    if "beam" in names:
-        outcomes.append(run_together(options, list(BEAM_SETUPS), report.BEAM_NODES, [steps.beam]))
-    if "curve" in names:
-        outcomes.append(run_together(options, list(CURVE_SETUPS), tuning.CURVE_NODES, tuning.CURVE_STEPS))
-    if "tuned" in names:
-        outcomes.append(run_together(options, list(tuning.COMPARED), tuning.COMPARISON_NODES, tuning.COMPARISON_STEPS))
+def test(options):
+    """Returns whether all cases have passed."""
+    names = options.cases or [case.name for case in CASES.values() if case.is_test]
+    alone = [name for name in names if CASES[name].fills_arp_table]
+    groups = [[name for name in names if name not in alone], *([name] for name in alone)]
+    outcomes = [outcome for group in groups for outcome in run_all(options, CASE_SETUPS, group, print_outcome)]
+    if not outcomes:
+        sys.exit("error: none of these cases has one of these set-ups; remove --setups")
+    summary = "ok" if all(outcomes) else "FAILED"
+    print(f"test result: {summary}. {outcomes.count(True)} passed; {outcomes.count(False)} failed")
     return all(outcomes)
 
 
-def prepare(options, step_names):
-    # The checks need `ip` before `become_root` adds it to the PATH.
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    check_tools(options, step_names)
-    check_neighbour_table(options, step_names)
-    become_root()
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    options.results.parent.mkdir(parents=True, exist_ok=True)
-    options.run = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%S")
-
-
-def check_tools(options, step_names):
-    has_clusters = step_names != {"beam"}
-    fixes = {"ip": "install the package iproute2"}
-    if has_clusters and "serf" in options.setups:
-        fixes[options.serf] = "install the package serf"
-    if has_clusters and options.setups != ["serf"]:
-        fixes[options.program] = "run `make plugins`, or set --program"
-    if "beam" in step_names:
-        fixes |= {"mix": "install the package elixir", options.bundle: "run `make elixir`, or set --bundle"}
-    if step_names & {"curve", "tuned"}:
-        fixes[options.memberlist] = "run `make setup-bench`"
-    for program, fix in fixes.items():
-        if not shutil.which(program):
-            sys.exit(f"error: cannot find {program}; {fix}")
-    if "cases" in step_names and not faketime_library():
-        sys.exit("error: cannot find libfaketime; install the package libfaketime")
-    try:
-        nftables()
-    except OSError:
-        sys.exit("error: cannot find libnftables; install the package nftables")
-
-
-def check_neighbour_table(options, step_names):
-    """With a full table, Linux would drop packets and repeat ARP requests, which would change the results."""
-    needed = CASES_NEIGHBOURS if "cases" in step_names and not options.test else 0
-    if step_names - {"cases", "beam"}:
-        size = max(options.nodes)
-        addresses = size + (steps.REPLACEMENTS + steps.JOINS if "join" in step_names else 0)
-        needed = max(needed, len(options.setups) * size * addresses)
-    if (available := neighbours_max()) < needed:
-        settings = " ".join(f"net.ipv4.neigh.default.gc_thresh{number}={needed}" for number in (2, 3))
-        sys.exit(
-            f"error: the ARP table is too small: all namespaces share {available} entries, and need {needed}; "
-            f"run as root, outside of any container: sysctl -w {settings}"
-        )
-
-
-def run_together(options, setups, size, chosen):
-    """Runs each set-up in its own process. Returns whether all of them succeeded."""
-    context = multiprocessing.get_context("fork")
-    progress = context.Array("i", len(setups), lock=False)
-    workers = [
-        context.Process(target=run_setup, args=(options, setup, size, chosen, Barrier(progress, index)))
-        for index, setup in enumerate(setups)
-    ]
-    for worker in workers:
-        worker.start()
-    for worker in workers:
-        worker.join()
-    return all(worker.exitcode == 0 for worker in workers)
-
-
-class Barrier:
-    """Lets the set-ups begin each step together. A set-up that waits continues to read its logs."""
-
-    def __init__(self, progress, index):
-        self.progress = progress
-        self.index = index
-
-    def wait(self, cluster):
-        self.progress[self.index] += 1
-        cluster.wait(float("inf"), lambda: min(self.progress) >= self.progress[self.index])
-
-    def leave(self):
-        self.progress[self.index] = ENDED
-
-
-def run_setup(options, name, size, chosen, barrier):
-    end_with_parent()
-    is_join = chosen == [steps.join]
-    setup = SETUPS["seed" if is_join and name == "gossip" else name]
-    log_path = options.results.with_name(f"{options.run}-{name}-{size}-{chosen[0].__name__}.log")
-    try:
-        with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
-            cluster = Cluster(setup(options, size, Path(directory)), log, barrier)
-            try:
-                steps.form(cluster)
-                succeeded = [run_step(options, name, cluster, step) for step in chosen]
-            finally:
-                cluster.close()
-    except NodeError as error:
-        sys.exit(f"error: {name} with {size} nodes: {error}")
-    finally:
-        barrier.leave()
-    sys.exit(0 if all(succeeded) else 1)
-
-
-def run_step(options, name, cluster, step):
-    """Returns whether the step ran. A failed command does not prevent the later steps."""
-    cluster.wait_until_complete(steps.RECOVERY_SECONDS_MAX)
-    cluster.wait_for_other_setups()
-    cluster.begin_measurement()
-    identity = dict(run=options.run, setup=name, nodes=len(cluster.nodes), step=step.__name__)
-    try:
-        for result in step(cluster, options):
-            conditions = dict(missing_before=cluster.missing_before, lag=cluster.lag)
-            line = results.append(options.results, identity | result | conditions)
-            cluster.note(line)
-            sys.stderr.write(line + "\n")
-    except CommandError as error:
-        sys.stderr.write(f"error: {name}, step {step.__name__}: {error}\n")
-        return False
-    return True
+def print_outcome(_options, record, log_path):
+    """Returns whether the case has passed. Only the log of a failure is retained."""
+    problems = record["problems"]
+    outcome = "FAILED" if problems else "ok"
+    lines = [f"test {record['case']} ({record['setup']}) ... {outcome}, {record['duration']:.0f} s"]
+    if problems:
+        tail = log_path.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]
+        lines += [f"  {problem}" for problem in problems]
+        lines += [f"  the test was late by at most {record['lag']:.2f} s; {log_path} ends with:"]
+        lines += [f"    {line}" for line in tail]
+    else:
+        log_path.unlink()
+    # One write, so that the lines of two cases do not mix.
+    sys.stdout.write("\n".join(lines) + "\n")
+    return not problems
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""Programs that link the `libcluster` crate: the examples, and the benchmark next to chitchat."""
+"""The examples that link the `libcluster` crate."""

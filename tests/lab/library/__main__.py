@@ -1,4 +1,4 @@
-"""Tests the examples of the `libcluster` crate, or compares it with chitchat.
+"""Tests the examples of the `libcluster` crate.
 
 `make lab SUITE=library` builds the programs.
 """
@@ -7,10 +7,10 @@ import argparse
 from pathlib import Path
 
 from tests.lab import ROOT
-from tests.lab.library import benchmark, cache, ractor
+from tests.lab.library import cache, ractor
 from tests.lab.processes import become_root
 
-PARTS = {"cache": cache.test, "ractor": ractor.test, "benchmark": benchmark.compare}
+PARTS = {"cache": cache.test, "ractor": ractor.test}
 
 
 def main():

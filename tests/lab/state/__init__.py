@@ -1,1 +1,1 @@
-"""Slow disks, crashes and old daemons."""
+"""Slow disks and crashes."""

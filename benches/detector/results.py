@@ -5,7 +5,7 @@ import math
 from collections import namedtuple
 from statistics import median
 
-from tests.lab.detector.setups import GENERAL_SETUPS
+from benches.detector.setups import GENERAL_SETUPS
 
 # If `is_lower_bound`, the wait ended at `value` without the expected events.
 Figure = namedtuple("Figure", "value is_lower_bound")

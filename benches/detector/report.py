@@ -3,9 +3,9 @@
 import math
 from dataclasses import dataclass
 
-from tests.lab.detector import tuning
+from benches.detector import tuning
+from benches.detector.results import format_figure
 from tests.lab.detector.cases import CASES
-from tests.lab.detector.results import format_figure
 from tests.lab.tables import MISSED, marked, table
 
 BEAM_NODES = 5

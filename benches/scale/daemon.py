@@ -12,11 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 from queue import Queue
 
+from benches.scale.costs import Subject
+from benches.scale.site import HOOK_PORT, SERVICE, Shape, Site, address, write_list
 from tests.lab.clock import wait_for
 from tests.lab.load import SOA, WAIT_SECONDS_MAX, A, count_answers, request
 from tests.lab.processes import cpu_seconds, end, spawn
-from tests.lab.scale.costs import Subject
-from tests.lab.scale.site import HOOK_PORT, SERVICE, Shape, Site, address, write_list
 
 # The members of the short list. Each of the last two has a hook.
 FEW = ["plain", "hooked", "debounced"]

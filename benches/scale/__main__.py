@@ -7,7 +7,6 @@ The table has the figures of the first shape that runs an operation, and the hig
 error has every figure. Everything runs in namespaces of its own.
 """
 
-import argparse
 import os
 import sys
 import tempfile
@@ -15,12 +14,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+from benches.scale.costs import GROWTH_MAX, Cost, Operation, Subject, growth, measure
+from benches.scale.daemon import Daemon
+from benches.scale.embedded import ElixirNode, RustNode
+from benches.scale.operations import PARTS
+from benches.scale.site import SHAPES, Shape, Site
 from tests.lab import ROOT
-from tests.lab.scale.costs import GROWTH_MAX, Cost, Operation, Subject, growth, measure
-from tests.lab.scale.daemon import Daemon
-from tests.lab.scale.embedded import ElixirNode, RustNode
-from tests.lab.scale.operations import PARTS
-from tests.lab.scale.site import SHAPES, Shape, Site
+from tests.lab.options import daemon_parser
+from tests.lab.processes import isolate
 from tests.lab.tables import MISSED, marked, table
 
 SUBJECTS: dict[str, type[Subject]] = {"rust": RustNode, "elixir": ElixirNode}
@@ -29,9 +30,7 @@ HOST_NAME_PARTS = ["lifecycle", "changes", "dns", "lookups"]
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
-    parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
+    parser = daemon_parser(__doc__)
     parser.add_argument("--rust-node", type=Path, default=ROOT / "target/release/rust_node")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=list(SHAPES))
@@ -39,15 +38,13 @@ def main() -> int:
     options = parser.parse_args()
     if len(options.sizes) < 2:
         parser.error("--sizes needs at least two numbers to compare")
-    if "SCALE_IS_ISOLATED" not in os.environ:
-        os.environ["SCALE_IS_ISOLATED"] = "1"
-        os.execv(ROOT / "scripts/isolated.sh", ["isolated.sh", *sys.orig_argv])
+    isolate()
     # Waking a thread on another core can cost several times as much as a small operation.
     os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
 
     results: dict[Operation, list[list[Cost]]] = {it: [] for part in options.parts for it in PARTS[part]}
     with tempfile.TemporaryDirectory() as directory:
-        site = Site(Path(directory), options.program.resolve(), options.plugins.resolve(), options.rust_node.resolve())
+        site = Site(Path(directory), options.program, options.plugins, options.rust_node.resolve())
         for name in options.shapes:
             for operation, costs in run(site, SHAPES[name], options.parts, options.sizes):
                 print(name, *row(operation, [costs]), sep=" | ", file=sys.stderr, flush=True)

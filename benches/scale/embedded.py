@@ -9,9 +9,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from benches.scale.costs import Subject
+from benches.scale.site import Shape, Site, write_list
 from tests.lab.processes import cpu_seconds_of, end, end_with_parent
-from tests.lab.scale.costs import Subject
-from tests.lab.scale.site import Shape, Site, write_list
 
 
 class EmbeddedNode(Subject):

@@ -2,11 +2,11 @@
 
 import time
 
+from benches.scale.costs import Operation
+from benches.scale.daemon import Daemon
+from benches.scale.embedded import EmbeddedNode
+from benches.scale.site import SERVICE, address
 from tests.lab.load import SOA
-from tests.lab.scale.costs import Operation
-from tests.lab.scale.daemon import Daemon
-from tests.lab.scale.embedded import EmbeddedNode
-from tests.lab.scale.site import SERVICE, address
 
 MEMBER = f"app@{address(1)}"
 # What the page asks for while it's open.

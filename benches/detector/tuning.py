@@ -7,11 +7,13 @@ trade-off for several settings of each program. The *comparison* shows what stil
 import random
 from collections import namedtuple
 
+from benches.detector import steps
+from benches.detector.results import format_figure
+from benches.detector.setups import CURVE_SETUPS
 from tests.lab.clock import now
-from tests.lab.detector import steps
 from tests.lab.detector.cluster import NodeError
-from tests.lab.detector.results import format_figure
-from tests.lab.detector.setups import CURVE_SETUPS, SEEDS
+from tests.lab.detector.setups import SEEDS
+from tests.lab.detector.steps import AFTERMATH_SECONDS, DEATH_SECONDS_MAX, victims
 from tests.lab.tables import table
 
 CURVE_NODES = 13
@@ -61,7 +63,7 @@ def longest_outage(cluster, _options):
     """Begins with an outage that is reported, and shortens it until no trial is reported any more."""
     with cluster.network.isolated(SEEDS):
         began = now()
-        cluster.wait(steps.DEATH_SECONDS_MAX, lambda: not cluster.observers(SEEDS))
+        cluster.wait(DEATH_SECONDS_MAX, lambda: not cluster.observers(SEEDS))
         seconds = now() - began
 
     while seconds >= OUTAGE_SECONDS_MIN:
@@ -83,7 +85,7 @@ def outages(cluster, _options):
 def packet_loss(cluster, _options):
     with cluster.network.losing(LOSS_PERCENT):
         costs = rates(cluster, LOSS_SECONDS)
-    cluster.wait(steps.AFTERMATH_SECONDS)
+    cluster.wait(AFTERMATH_SECONDS)
     yield dict(reported_nodes=len({down.subject for down in cluster.downs}), **costs)
 
 
@@ -91,9 +93,9 @@ CURVE_STEPS = [quiet, power_losses, longest_outage]
 COMPARISON_STEPS = [steps.rest, power_losses, pauses, outages, packet_loss]
 
 
-def trials(cluster, fault, seconds, aftermath_seconds=steps.AFTERMATH_SECONDS):
+def trials(cluster, fault, seconds, aftermath_seconds=AFTERMATH_SECONDS):
     """Yields each trial's victim, and the reports that the fault caused."""
-    for victim in steps.victims(cluster, TRIALS):
+    for victim in victims(cluster, TRIALS):
         recover(cluster)
         with fault(victim):
             cluster.wait(seconds)
@@ -108,7 +110,7 @@ def recover(cluster):
         if now() > deadline:
             raise NodeError(f"the cluster does not recover; see {cluster.log.name}")
         cluster.downs.clear()
-        cluster.wait(steps.AFTERMATH_SECONDS)
+        cluster.wait(AFTERMATH_SECONDS)
 
 
 def count_reports(outcomes):

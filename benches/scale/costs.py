@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from benches.scale.site import Shape, Site
 from tests.lab.clock import now, wait_for
-from tests.lab.scale.site import Shape, Site
 
 GROWTH_MAX = 2
 ROUNDS = 3

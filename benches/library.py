@@ -1,5 +1,6 @@
 """Compares the nodes in benches/library. Each setup has its own network, and all run at the same time."""
 
+import argparse
 import itertools
 import multiprocessing
 import statistics
@@ -12,7 +13,7 @@ from tests.lab.clock import now
 from tests.lab.library import ractor
 from tests.lab.library.fleet import Fleet
 from tests.lab.network import address
-from tests.lab.processes import memory_of, run
+from tests.lab.processes import become_root, memory_of, run
 from tests.lab.tables import marked, table
 
 NODES = 5
@@ -40,6 +41,14 @@ DEPENDENCIES = {
     "chitchat-node": 'chitchat = "0.13"',
 }
 RACTOR_SECONDS_MAX = 3
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--programs", type=Path, default=ROOT / "target/library/debug")
+    options = parser.parse_args()
+    become_root()
+    compare(options.programs.resolve())
 
 
 def compare(programs):
@@ -119,3 +128,7 @@ def crates(dependency):
         """)
         tree = run("cargo", "tree", "--offline", "--manifest-path", manifest, "--edges=normal,build", "--prefix=none")
     return {tuple(line.split()[:2]) for line in tree.splitlines()}
+
+
+if __name__ == "__main__":
+    main()

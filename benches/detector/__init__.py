@@ -1,0 +1,1 @@
+"""The failure detector, next to Serf and memberlist."""
