@@ -17,14 +17,15 @@ from tests.lab.processes import libc, spawn
 
 # The subnet has four blocks of this size: one for the nodes, one for replacements, and two for absent hosts.
 NODES_MAX = 250
+SUBNET = "10.9"
 PREFIX_BITS = 22
 CLONE_NEWNET = 0x40000000
 
 
-def address(number):
+def address(number, subnet=SUBNET):
     """Returns an address of the subnet. A node starts at the address with its own number."""
     block, host = divmod(number, NODES_MAX)
-    return f"10.9.{block}.{host + 1}"
+    return f"{subnet}.{block}.{host + 1}"
 
 
 def neighbours_max():
@@ -45,7 +46,8 @@ def start_delay(protocols, seconds_min, seconds_max):
 class Network:
     """One machine for each node. Creating it moves this process into the namespace of the bridge."""
 
-    def __init__(self, size):
+    def __init__(self, size, subnet=SUBNET):
+        self.subnet = subnet
         self.nodes = range(size)
         # The root of a user namespace could not return to the namespace of the machine.
         enter_new_namespace()
@@ -67,10 +69,14 @@ class Network:
         machine = Namespace()
         machine.run_ip(
             f"link add eth0 up type veth peer name v{node} netns {self.bridge.path}",
-            f"addr add {address(node)}/{PREFIX_BITS} dev eth0",
+            f"addr add {address(node, self.subnet)}/{PREFIX_BITS} dev eth0",
             "route add default dev eth0",
         )
         return machine
+
+    def join(self, own_address: str) -> None:
+        """Gives the bridge an address, so that this process and its servers can talk to the nodes."""
+        self.bridge.run_ip(f"addr add {own_address}/{PREFIX_BITS} dev hub")
 
     def inside(self, node):
         """Processes and sockets that are created in this context belong to the node."""
@@ -107,7 +113,7 @@ class Network:
         )
         machine.run_ip(f"link set c{node} master docker0 up", f"link set c{node} type bridge_slave hairpin on")
         for inner_port, outer_port in published_ports.items():
-            match = f"ip daddr {address(machine_number)} meta l4proto {{ tcp, udp }} th dport {outer_port}"
+            match = f"ip daddr {address(machine_number, self.subnet)} meta l4proto {{ tcp, udp }} th dport {outer_port}"
             machine.run_nft(f"add rule ip nat incoming {match} dnat to {inner_address}:{inner_port}")
 
     def block(self, *matches):
@@ -118,7 +124,7 @@ class Network:
         """Drops larger packets and all fragments, without an ICMP error. As many routers do, it limits TCP segments."""
         self.block(f"ip length > {bytes_max}", "ip frag-off & 0x3fff != 0")
         for machine in self.machines:
-            machine.run_ip(f"route change 10.9.0.0/{PREFIX_BITS} dev eth0 advmss {bytes_max - 40}")
+            machine.run_ip(f"route change {self.subnet}.0.0/{PREFIX_BITS} dev eth0 advmss {bytes_max - 40}")
 
     def losing(self, percent):
         """Drops each packet with this probability, independently for each receiver."""

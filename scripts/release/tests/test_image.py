@@ -10,8 +10,10 @@ import urllib.request
 
 from lab import NATIVE, REPOSITORY, Lab, run, up, write
 
+from tests.lab.network import Network, address, namespace_restored
+
 PLATFORMS = {"x86_64": "linux/amd64", "aarch64": "linux/arm64"}
-SERVER = "10.1.0.1"
+SERVER = "10.9.0.254"
 PODS = "api/v1/namespaces/store/pods"
 COOKIE = "a-long-random-cookie"
 # The application of each pod. It prints the number of its connections.
@@ -30,13 +32,18 @@ class Image(Lab):
 
     def test_the_sidecar_connects_the_pods_with_a_real_api_server(self):
         image, config = self.build(NATIVE)
+        self.enterContext(namespace_restored())
+        network = Network(3)
+        network.join(SERVER)
         self.start_kubernetes()
         self.apply_manifests()
         self.wait_for(3, lambda: len(self.api(PODS)["items"]))
-        pods = {f"10.1.0.{number}": pod for number, pod in enumerate(self.api(PODS)["items"], 2)}
-        started = {address: self.start_pod(pod, address, image, config) for address, pod in pods.items()}
-        for address, (members, log) in started.items():
-            self.wait_for({f"shop@{other}" for other in pods if other != address}, lambda: up(*members))
+        pods = enumerate(self.api(PODS)["items"])
+        started = {
+            node: self.start_pod(pod, network.machines[node], address(node), image, config) for node, pod in pods
+        }
+        for node, (members, log) in started.items():
+            self.wait_for({f"shop@{address(other)}" for other in started if other != node}, lambda: up(*members))
             self.wait_for(["2"], lambda: log.read_text().split()[-1:])
 
     def build(self, arch):
@@ -71,8 +78,6 @@ class Image(Lab):
         return write(root.parent / "Dockerfile", "FROM scratch\nCOPY root/ /\n").parent
 
     def start_kubernetes(self):
-        run("ip", "link", "add", "pods", "up", "type", "bridge")
-        run("ip", "address", "add", f"{SERVER}/24", "dev", "pods")
         key, self.authority = self.directory / "key.pem", self.directory / "apiserver.crt"
         run("openssl", "genpkey", "-quiet", "-algorithm", "RSA", "-out", key)
         self.start("etcd", "etcd", f"--data-dir={self.directory}/etcd", "--unsafe-no-fsync")
@@ -128,24 +133,14 @@ class Image(Lab):
                 f"{'api' if version == 'v1' else 'apis'}/{version}/namespaces/store/{kind.lower()}s", manifest, "yaml"
             )
 
-    def start_pod(self, pod, address, image, config):
+    def start_pod(self, pod, namespace, pod_address, image, config):
         """Does the work of the scheduler and the kubelet. Returns the command `members`, and the log of the application."""
         name, [sidecar] = pod["metadata"]["name"], pod["spec"]["initContainers"]
         self.api(f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"name": "machine"}})
-        status = {"phase": "Running", "podIP": address, "conditions": [{"type": "Ready", "status": "True"}]}
+        status = {"phase": "Running", "podIP": pod_address, "conditions": [{"type": "Ready", "status": "True"}]}
         pod = self.api(f"{PODS}/{name}/status", {"status": status}, "merge-patch+json", "PATCH")
 
-        network = ["ip", "netns", "exec", name]
-        run("ip", "netns", "add", name)
-        run("ip", "link", "add", address, "up", "master", "pods", "type", "veth", "peer", "eth0", "netns", name)
-        run(
-            *network,
-            "ip",
-            "-batch",
-            "-",
-            input=f"address add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n",
-        )
-
+        network = ["nsenter", f"--net={namespace.path}"]
         root = self.directory / name
         run("cp", "--archive", "--link", image, root)
         for mount in sidecar["volumeMounts"]:

@@ -18,6 +18,7 @@ from pathlib import Path
 from tests.lab.clock import wait_for
 from tests.lab.guides import block
 from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, run
+from tests.lab.network import Network
 
 CONFIG = "/etc/cluster-host/cluster.toml"
 NGINX_PORT = 8000
@@ -271,9 +272,11 @@ def main():
     os.umask(0o022)
     sys.stdout.reconfigure(line_buffering=True)
 
+    # The guides use these addresses.
+    network = Network(3, subnet="10.0")
+    network.join("10.0.0.254")
     run("""
         mount -t tmpfs -o mode=755 tmpfs /run
-        ip link set lo up; ip link add hub up type bridge; ip address add 10.0.0.254/24 dev hub
         dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --pid-file= --user=root --local=/#/ --address=/example.org/10.0.9.8
     """)
     directory = Path(tempfile.mkdtemp(dir="/run"))
@@ -281,7 +284,7 @@ def main():
         build_package(options.program.resolve(), options.plugins.resolve(), directory),
         *options.packages.glob("*.deb"),
     ]
-    machines = [Machine(number, directory) for number in (1, 2, 3)]
+    machines = [Machine(network, node, directory) for node in network.nodes]
     try:
         for machine in machines:
             machine.wait_booted()

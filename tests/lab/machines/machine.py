@@ -2,12 +2,14 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import threading
 from pathlib import Path
 
 from tests.lab import ROOT
 from tests.lab.clock import wait_for
+from tests.lab.network import address
 
 WAIT_SECONDS_MAX = 90
 # systemd-nspawn exits with this code when its container reboots.
@@ -37,16 +39,15 @@ def build_package(program, plugins, directory):
 
 
 class Machine:
-    """The machine with the address 10.0.0.NUMBER. The bridge `hub` must exist."""
+    """Runs on one of a network's machines. The first is `s1`."""
 
-    def __init__(self, number, directory):
-        self.address = f"10.0.0.{number}"
-        self.name = f"s{number}"
+    def __init__(self, network, node, directory):
+        self.address = address(node, network.subnet)
+        self.name = f"s{node + 1}"
+        self.namespace = network.machines[node]
         self.root = directory / self.name / "root"
         self.console = directory / self.name / "console"
-        self.cgroups = [
-            it / f"cluster-lab-{directory.name}-{number}" for it in CGROUPS if (it / "cgroup.procs").exists()
-        ]
+        self.cgroups = [it / f"cluster-lab-{directory.name}-{node}" for it in CGROUPS if (it / "cgroup.procs").exists()]
         self.boots = 0
         run(f"""
             mkdir -p {self.root.parent}/{{upper,work,root}}
@@ -55,12 +56,10 @@ class Machine:
             systemd-id128 new > root/etc/machine-id
             echo {self.name} > root/etc/hostname
             rm -f root/usr/sbin/policy-rc.d root/etc/systemd/system/*.wants/* root/etc/init.d/*
-            ip netns add {self.name}
-            ip link add {self.name} up master hub type veth peer name eth0 netns {self.name}
-            ip -netns {self.name} address add {self.address}/24 dev eth0
-            ip -netns {self.name} link set eth0 up
-            ip -netns {self.name} link set lo up
         """)
+        # Like a server on a closed network, it has a link-local IPv6 address, and no gateway.
+        self.namespace.set("ipv6/conf/eth0/disable_ipv6", 0)
+        self.namespace.run_ip("route del default")
         for cgroup in self.cgroups:
             cgroup.mkdir()
         self.thread = threading.Thread(target=self.keep_running, daemon=True)
@@ -69,7 +68,7 @@ class Machine:
     def keep_running(self):
         enter = "".join(f"echo 0 > {cgroup}/cgroup.procs; " for cgroup in self.cgroups)
         command = f"""{enter}exec systemd-nspawn --quiet --boot --directory={self.root} --machine={self.name} \\
-            --network-namespace-path=/run/netns/{self.name} --register=no --keep-unit --console=pipe --resolv-conf=off \\
+            --network-namespace-path={self.namespace.path} --register=no --keep-unit --console=pipe --resolv-conf=off \\
             --capability=CAP_NET_ADMIN -- systemd.unit=multi-user.target"""
         code = REBOOT
         while code == REBOOT:
@@ -80,12 +79,14 @@ class Machine:
             self.boots += 1
             code = self.nspawn.wait()
 
+    def init_pid(self) -> int | None:
+        """Returns the ID of the machine's systemd, if it runs."""
+        search = ["pgrep", "--exact", "systemd", "--parent", str(self.nspawn.pid)]
+        return int(subprocess.run(search, capture_output=True).stdout or 0) or None
+
     def try_run(self, script):
         """Runs a script as root, and returns the finished process."""
-        init = subprocess.run(
-            ["pgrep", "--exact", "systemd", "--parent", str(self.nspawn.pid)], text=True, capture_output=True
-        )
-        enter = ["nsenter", "--target", init.stdout.strip() or "0", "--all", "--root", "--wd=" + str(self.root)]
+        enter = ["nsenter", "--target", str(self.init_pid() or 0), "--all", "--root", "--wd=" + str(self.root)]
         environment = {
             "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             "DEBIAN_FRONTEND": "noninteractive",
@@ -124,7 +125,8 @@ class Machine:
         file.write_text(text)
 
     def power_off(self):
-        subprocess.run(["pkill", "--signal", "KILL", "--exact", "systemd", "--parent", str(self.nspawn.pid)])
+        if init := self.init_pid():
+            os.kill(init, signal.SIGKILL)
         self.thread.join()
         for cgroup in self.cgroups:
             for directory, _, _ in os.walk(cgroup, topdown=False):
