@@ -5,7 +5,6 @@ runs. To prevent overlapping partitions, OTP's `global` then disconnects healthy
 """
 
 import argparse
-import multiprocessing
 import sys
 import tempfile
 import time
@@ -14,7 +13,7 @@ from pathlib import Path
 from tests.lab.erlang.mesh import build
 from tests.lab.failover import SETUPS, FailoverMesh
 from tests.lab.netsplits import HEALING_SECONDS_MAX, form, sleep
-from tests.lab.processes import become_root, end_with_parent
+from tests.lab.processes import become_root, in_parallel
 from tests.lab.tables import marked, table
 
 REPLACEMENTS = 6
@@ -34,9 +33,7 @@ def main():
 
     with tempfile.TemporaryDirectory() as directory:
         build(Path(directory), options.program)
-        jobs = [(name, Path(directory), options.logs) for name in COLUMNS]
-        with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
-            cells = pool.starmap(deploy, jobs, chunksize=1)
+        cells = in_parallel(deploy, [(name, Path(directory), options.logs) for name in COLUMNS])
 
     header = [f"{REPLACEMENTS} replacements among {SETUPS['dns'].size} nodes", *COLUMNS.values(), "Goal"]
     print(table(header, [["Connections broken between healthy nodes", *cells, marked("0", cells[0] == "0")]]))
@@ -44,9 +41,7 @@ def main():
 
 def deploy(name: str, directory: Path, logs: Path) -> str:
     """Returns the setup's cell in the table. A cluster that doesn't heal is a result too."""
-    end_with_parent()
-    with (logs / f"{name}.log").open("w", buffering=1) as log:
-        mesh = FailoverMesh(SETUPS[name], directory, log)
+    with FailoverMesh(SETUPS[name], directory, logs / f"{name}.log") as mesh:
         form(mesh)
         broken = 0
         for turn in range(REPLACEMENTS):

@@ -14,24 +14,10 @@ import statistics
 import subprocess
 import time
 
-from tests.lab.load import (
-    API_PORT,
-    DNS_PORT,
-    MEMBERS,
-    SERVICE_SIZE,
-    SOA,
-    Lab,
-    Trio,
-    address,
-    count_answers,
-    end,
-    request,
-    service,
-    streams,
-    wait_until,
-)
+from tests.lab.clients import SOA, count_answers, request
+from tests.lab.load import API_PORT, DNS_PORT, MEMBERS, SERVICE_SIZE, TOKEN, Lab, Trio, address, service, streams
 from tests.lab.options import daemon_parser
-from tests.lab.processes import cpu_seconds, isolate, memory_of, raise_file_limit
+from tests.lab.processes import cpu_seconds, end, isolate, memory_of, raise_file_limit
 from tests.lab.tables import ratio_goal, table
 
 CONSUL_PORT = 8500
@@ -68,7 +54,7 @@ def queries(lab):
 
     # PgBouncer sends an SOA query every second. Faster ones would share their work.
     soa = cost(daemon, lambda: (count_answers(DNS_PORT, "s0", SOA), time.sleep(1.1)), 5)
-    scrape = cost(daemon, lambda: request(API_PORT, "/metrics"), 10)
+    scrape = cost(daemon, lambda: request(API_PORT, "/metrics", token=TOKEN), 10)
     with streams(IDLE_STREAMS):
         time.sleep(1)
         idle = cost(daemon, lambda: time.sleep(6), 1) / 60
@@ -96,7 +82,7 @@ def register_with_consul():
             instance = dict(ID=service(number), Service=service(number), Port=80)
             operations.append(dict(Node=dict(Verb="set", Node=dict(Node=node, Address=address(number)))))
             operations.append(dict(Service=dict(Verb="set", Node=node, Service=instance)))
-        request(CONSUL_PORT, "/v1/txn", operations)
+        request(CONSUL_PORT, "/v1/txn", operations, "PUT")
 
 
 def query_cost(process, port):
@@ -127,7 +113,7 @@ def deaths(lab):
         idle = idle or seconds
         goal = ratio_goal(float("inf") if false_downs else seconds / idle, 1.25)
         lines.append([label, f"{seconds:.2f} s", str(false_downs), f"{seconds / idle:.2f}", goal if lines else ""])
-        wait_until("the recovery", lambda: lab.state("witness", "proxy@127.0.0.1") == "up")
+        lab.wait_until("the recovery", lambda: lab.state("witness", "proxy@127.0.0.1") == "up")
     return table(["Load", "Mean time to report a death", "False `down`", "Ratio to no load", "Goal"], lines)
 
 
@@ -151,7 +137,7 @@ topologies.lan = {{ {discovery} }}
 
         daemons = [lab.daemon(f"{setup}{number}", config(number)) for number in range(SERVICES)]
         for number in range(SERVICES):
-            wait_until("the services", lambda: lab.state(f"{setup}0", f"s{number}@127.0.0.1") == "up")
+            lab.wait_until("the services", lambda: lab.state(f"{setup}0", f"s{number}@127.0.0.1") == "up")
         return daemons
 
     setups = {
@@ -180,13 +166,13 @@ def start_consul(lab, name, config):
         node_name=name, data_dir=str(lab.directory / name), disable_update_check=True, disable_host_node_id=True
     )
     file = lab.write(f"{name}.json", json.dumps(common | config))
-    return lab.start(["consul", "agent", "-config-file", file], stdout=subprocess.DEVNULL)
+    return lab.spawn(["consul", "agent", "-config-file", file], stdout=subprocess.DEVNULL)
 
 
 def start_consul_server(lab):
     config = dict(server=True, bootstrap_expect=1, bind_addr="127.0.0.1", ports=dict(dns=CONSUL_DNS_PORT))
     server = start_consul(lab, "server", config)
-    wait_until("Consul's leader", lambda: len(request(CONSUL_PORT, "/v1/status/leader")) > len('""\n'))
+    lab.wait_until("Consul's leader", lambda: len(request(CONSUL_PORT, "/v1/status/leader")) > len('""\n'))
     return server
 
 

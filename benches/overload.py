@@ -4,24 +4,24 @@ All daemons of a run share a network namespace, and each has a cgroup with a CPU
 """
 
 import argparse
-import json
 import os
 import random
 import re
-import socket
 import statistics
 import sys
-import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 from tests.lab import ROOT
+from tests.lab.clients import request
 from tests.lab.clock import now
+from tests.lab.cluster import Cluster
 from tests.lab.network import Namespace, address
-from tests.lab.processes import end, run, spawn
+from tests.lab.processes import end, run
 from tests.lab.tables import marked, table
 
 SECRET = "only for this benchmark, 0123456789abcdef"
@@ -29,7 +29,6 @@ OUTAGE_SECONDS = 10
 RECOVERY_SECONDS = 50
 SHORT_OUTAGE_SECONDS = 0.3
 DRAIN_SECONDS_MAX = 30
-FORMING_SECONDS_MAX = 60
 # All addresses are local, so a TCP packet's source doesn't show who sent it. Each daemon's group does.
 FIRST_GROUP = 20_000
 
@@ -72,7 +71,7 @@ def main():
 
 def measure(name, program):
     _, scenario, _ = SCENARIOS[name]
-    with running(program) as cluster:
+    with ThrottledCluster(program) as cluster:
         result = scenario(cluster)
     print(program, name, result, file=sys.stderr, flush=True)
     return result
@@ -162,23 +161,15 @@ def cell(key, values):
     return ", ".join("never" if value == float("inf") else unit.format(value) for value in shown)
 
 
-@contextmanager
-def running(program):
-    """Yields an empty cluster in a new network namespace."""
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
-        cluster = Cluster(program, Path(directory))
-        try:
-            yield cluster
-        finally:
-            cluster.close()
-
-
-class Cluster:
+class ThrottledCluster(Cluster):
     """Nodes are numbers from 0, and the first is the only seed. What they know is read from their logs."""
 
-    def __init__(self, program, directory):
-        self.program = program
-        self.directory = directory
+    wait_seconds_max = 60
+    poll_seconds = 0.02
+
+    def __init__(self, program):
+        super().__init__(parent="/dev/shm")
+        self.build = SimpleNamespace(program=program, plugins=None)
         self.nodes = []
         self.processes = []
         self.logs = []
@@ -200,15 +191,16 @@ class Cluster:
         )
 
         # The quotas have to be the limit, and not the machine's other work.
-        self.cgroup = CGROUPS / directory.name
+        self.cgroup = CGROUPS / self.directory.name
         self.cgroup.mkdir()
+        self.callback(self.remove_cgroups)
         if IS_V1:
             (self.cgroup / "cpu.shares").write_text("8192")
         else:
             (self.cgroup / "cpu.weight").write_text("800")
             (self.cgroup / "cgroup.subtree_control").write_text("+cpu")
 
-    def close(self):
+    def remove_cgroups(self):
         for node, process in enumerate(self.processes):
             # A throttled process would need seconds to exit.
             self.set_quota(node, None)
@@ -219,29 +211,26 @@ class Cluster:
     def grow(self, size):
         while len(self.nodes) < size:
             self.start(None)
-            self.wait_for_agreement()
+            self.wait_until(f"a cluster of {len(self.nodes)} daemons", self.agrees)
         time.sleep(2)
 
     def start(self, millicores):
         node = len(self.nodes)
-        home = self.directory / str(node)
-        home.mkdir()
-        (home / "config.toml").write_text(
+        config = (
             f'cluster = "lab"\nsecret = "{SECRET}"\nseeds = ["{address(0)}"]\nfailure_detector.bind = "{address(node)}"\n'
             f'node = {{ name = "n{node}@{address(node)}", service = "web" }}\n'
         )
 
-        command = [self.program, "run", "--config", home / "config.toml", "--listen", f"unix:{home}/api"]
-        environment = dict(os.environ, HOME=home, XDG_STATE_HOME=home)
-        with open(home / "log", "w") as log:
-            process = spawn(command, stderr=log, env=environment, group=FIRST_GROUP + node)
+        log = self.write(self.config_file(node).with_name("log"), "")
+        with log.open("w") as output:
+            process = self.start_daemon(node, self.build, config, stderr=output, group=FIRST_GROUP + node)
 
         (self.cgroup / str(node)).mkdir()
         self.set_quota(node, millicores)
         (self.cgroup / str(node) / "cgroup.procs").write_text(str(process.pid))
         self.nodes.append(node)
         self.processes.append(process)
-        self.logs.append(open(home / "log"))
+        self.logs.append(log.open())
         self.up.append(set())
 
     def limit(self, millicores):
@@ -292,13 +281,6 @@ class Cluster:
         self.read_logs()
         return all(len(up | {node}) == len(self.nodes) for node, up in enumerate(self.up))
 
-    def wait_for_agreement(self):
-        deadline = now() + FORMING_SECONDS_MAX
-        while not self.agrees():
-            if now() > deadline:
-                raise TimeoutError(f"{len(self.nodes)} daemons didn't form a cluster")
-            time.sleep(0.02)
-
     def watch(self, seconds):
         """Watches the cluster for this long. Returns the time from which all nodes have had all others up."""
         began = now()
@@ -317,7 +299,7 @@ class Cluster:
         with self.dropping(paths):
             began = now()
             for node in senders:
-                self.drain(node)
+                request(self.api(node), "/v1/node", {"draining": True}, "PATCH", seconds=None)
             time.sleep(max(0, began + SHORT_OUTAGE_SECONDS - now()))
 
         ended = now()
@@ -327,14 +309,6 @@ class Cluster:
                 return now() - ended
             time.sleep(0.05)
         return float("inf")
-
-    def drain(self, node):
-        body = json.dumps({"draining": True})
-        headers = f"Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(body)}"
-        with socket.socket(socket.AF_UNIX) as stream:
-            stream.connect(str(self.directory / str(node) / "api"))
-            stream.sendall(f"PATCH /v1/node HTTP/1.0\r\n{headers}\r\n\r\n{body}".encode())
-            stream.makefile("rb").read()
 
 
 if __name__ == "__main__":

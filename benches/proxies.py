@@ -4,23 +4,22 @@ Both systems run on the same four machines, and check the same applications each
 both. The machine 0 has HAProxy, the server of Consul, and a daemon without a node. Each other one has an application.
 """
 
-import argparse
 import json
 import os
 import signal
 import socket
 import statistics
 import subprocess
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from tests.lab import ROOT
 from tests.lab.clock import now
-from tests.lab.haproxy import QUERY, WAIT_SECONDS_MAX, haproxy_recipe, succeeds, wait_until
-from tests.lab.network import Network, address
-from tests.lab.processes import become_root, end, spawn
+from tests.lab.cluster import Cluster
+from tests.lab.haproxy import POLL_SECONDS, QUERY, haproxy_recipe, succeeds
+from tests.lab.network import address
+from tests.lab.options import daemon_parser
+from tests.lab.processes import become_root
 from tests.lab.tables import ratio_goal
 
 PYTHON = "/usr/bin/python3"
@@ -39,21 +38,14 @@ QUIET_SECONDS = 3
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
-    parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
+    parser = daemon_parser(__doc__)
     parser.add_argument("--crashes", type=int, default=20, help="number of crashes of each application")
     parser.add_argument("--deaths", type=int, default=9, help="number of dead machines")
     options = parser.parse_args()
     become_root()
-    with tempfile.TemporaryDirectory() as directory:
-        site = Site(options, Path(directory))
-        try:
-            crashes = [site.crash(run / options.crashes) for run in range(options.crashes)]
-            deaths = [site.kill_machine(run % 3 + 1, run / options.deaths) for run in range(options.deaths)]
-        finally:
-            for process in site.processes:
-                end(process)
+    with Site(options) as site:
+        crashes = [site.crash(run / options.crashes) for run in range(options.crashes)]
+        deaths = [site.kill_machine(run % 3 + 1, run / options.deaths) for run in range(options.deaths)]
     rows = [
         (f"`kill -9` until every machine's DNS reflects it: {name}", [run[machine] for run in crashes], ratio_max)
         for machine, (name, _, ratio_max) in APPLICATIONS.items()
@@ -76,19 +68,17 @@ def wait_for_phase(phase):
     time.sleep(1 + (phase - now()) % 1)
 
 
-class Site:
-    def __init__(self, options, directory):
-        self.directory, self.network, self.processes, self.applications = directory, Network(4), [], {}
+class Site(Cluster):
+    poll_seconds = POLL_SECONDS
+
+    def __init__(self, options):
+        super().__init__(machines=4, output=subprocess.DEVNULL)
+        self.applications = {}
         self.sockets = {system: [] for system in SYSTEMS}
         for machine in self.network.nodes:
-            config = self.write(f"{machine}.toml", daemon_config(machine))
-            listen = f"--listen=unix:{directory}/{machine}.sock"
-            self.start(
-                machine,
-                [options.program.resolve(), "run", "--config", config, "--plugins", options.plugins.resolve(), listen],
-            )
-            config = self.write(f"{machine}.json", json.dumps(consul_config(machine, directory)))
-            self.start(machine, ["consul", "agent", "-config-file", config])
+            self.start_daemon(machine, options, daemon_config(machine), machine=machine)
+            config = self.write(f"{machine}.json", json.dumps(consul_config(machine, self.directory)))
+            self.spawn(["consul", "agent", "-config-file", config], machine)
             with self.network.inside(machine):
                 for system, (port, _) in SYSTEMS.items():
                     self.sockets[system].append(client := socket.socket(type=socket.SOCK_DGRAM))
@@ -97,29 +87,17 @@ class Site:
         recipe = haproxy_recipe().replace("option redispatch 1", "retries 0").replace(" check resolvers", " resolvers")
         for system, (dns_port, port) in SYSTEMS.items():
             config = recipe.replace(":8600", f":{dns_port}").replace(":8001", f":{port}")
-            self.start(0, ["haproxy", "-db", "-f", self.write(f"{system}.cfg", config)])
+            self.spawn(["haproxy", "-db", "-f", self.write(f"{system}.cfg", config)], 0)
         self.start_applications()
-
-    def write(self, name, text):
-        (path := self.directory / name).write_text(text)
-        return path
-
-    def start(self, machine, command):
-        with self.network.inside(machine):
-            output = subprocess.DEVNULL
-            self.processes.append(
-                spawn(command, cwd=ROOT / "tests/e2e/liveness/services", stdout=output, stderr=output)
-            )
-        return self.processes[-1]
 
     def start_applications(self):
         for machine, (_, command, _) in APPLICATIONS.items():
-            self.applications[machine] = self.start(machine, command)
+            self.applications[machine] = self.spawn(command, machine, cwd=ROOT / "tests/e2e/liveness/services")
         self.wait_all_up()
 
     def wait_all_up(self):
         clients = [client for clients in self.sockets.values() for client in clients]
-        wait_until("all applications", lambda: all(lookup(client) == set(APPLICATIONS) for client in clients))
+        self.wait_until("all applications", lambda: all(lookup(client) == set(APPLICATIONS) for client in clients))
 
     def crash(self, phase):
         """Kills the applications. Returns the seconds until all machines know that, by machine and system."""
@@ -137,7 +115,7 @@ class Site:
                         seconds[machine].setdefault(system, now() - started)
             return all(len(found) == len(SYSTEMS) for found in seconds.values())
 
-        wait_until("the reports of the crashes", is_over)
+        self.wait_until("the reports of the crashes", is_over)
         for process in self.applications.values():
             process.wait()
         self.start_applications()
@@ -156,7 +134,7 @@ class Site:
         with self.network.isolated(machine), ThreadPoolExecutor(64) as pool:
             started = now()
             while len(last_failure) < len(SYSTEMS) or now() < max(last_failure.values()) + QUIET_SECONDS:
-                if now() > started + WAIT_SECONDS_MAX:
+                if now() > started + self.wait_seconds_max:
                     raise TimeoutError("the end of the failed requests")
                 for system in SYSTEMS:
                     pool.submit(request, system, now())
@@ -183,7 +161,6 @@ name = "web-{machine}"
 addresses = ["{address(machine)}:8080"]
 check.http = "http://127.0.0.1:8080/"'''
     return f'''cluster = "proxies"
-state.directory = "state-{machine}"
 dns = {{ listen = "127.0.0.1:8600", domain = "consul" }}
 secret = "only for this benchmark, 0123456789abcdef"
 {node if machine else ""}

@@ -11,7 +11,7 @@ from signal import SIGKILL, SIGTERM
 from statistics import median
 
 from tests.lab.clock import now
-from tests.lab.load import WAIT_SECONDS_MAX, address, wait_until
+from tests.lab.load import address
 from tests.lab.options import daemon_parser
 from tests.lab.processes import cpu_seconds, isolate
 from tests.lab.state.daemon import HANGS, Daemon, Site
@@ -33,8 +33,8 @@ def main():
 
     lines = []
     for name in options.parts:
-        with Site() as site:
-            lines += PARTS[name](site, options)
+        with Site(options) as site:
+            lines += PARTS[name](site)
     print(table(["Measurement", "`cluster-host`", "Comparison", "Ratio", "Goal"], lines))
 
 
@@ -45,15 +45,15 @@ def row(label, unit, ours, control, ratio_max=None):
     return [label, f"{ours:,.1f} {unit}", f"{name}: {other:,.1f} {unit}", f"{ours / other:.2f}", goal]
 
 
-def disk(site, build):
+def disk(site):
     """Watchers with different disks follow the same instances, of which two drain and one dies in each trial."""
-    instances = [site.member(build) for _ in range(3 * TRIALS + 2)]
-    control = site.member(build, "state.enabled = false", service=None)
-    slow = site.member(build, service=None)
-    hung = site.member(build, service=None)
+    instances = [site.member() for _ in range(3 * TRIALS + 2)]
+    control = site.member("state.enabled = false", service=None)
+    slow = site.member(service=None)
+    hung = site.member(service=None)
     watchers = [control, hung, slow]
     for watcher in watchers:
-        wait_until("the instances", lambda: watcher.instances_in_dns() == len(instances))
+        site.wait_until("the instances", lambda: watcher.instances_in_dns() == len(instances))
 
     hung.set_sync_seconds(HANGS)
     slow.set_sync_seconds(SYNC_SECONDS)
@@ -87,7 +87,7 @@ def time_dns(watchers, instances):
     began = now()
     times = {}
     while len(times) < len(watchers):
-        if now() > began + WAIT_SECONDS_MAX:
+        if now() > began + Site.wait_seconds_max:
             raise TimeoutError(f"{instances} instances in DNS")
         for watcher in watchers:
             if watcher not in times and watcher.instances_in_dns() == instances:
@@ -96,12 +96,12 @@ def time_dns(watchers, instances):
     return times
 
 
-def age(site, build):
+def age(site):
     def names(deploy):
         return {f"web@10.1.{deploy}.{number + 1}" for number in range(DEPLOY_MEMBERS)}
 
     def wait_for(daemon, deploy):
-        wait_until("the members", lambda: daemon.members().keys() == names(deploy))
+        site.wait_until("the members", lambda: daemon.members().keys() == names(deploy))
 
     def restart(daemon, deploy):
         """Returns the heap in MiB, and the CPU milliseconds, including what the start leaves to the background."""
@@ -117,7 +117,7 @@ def age(site, build):
         return [median(figures) for figures in zip(*trials)]
 
     config = site.write_list(names(0))
-    daemon = Daemon(site, build, config)
+    daemon = Daemon(site, config)
     wait_for(daemon, 0)
     new_heap, new_cpu = restarts(daemon, 0)
 
@@ -131,13 +131,13 @@ def age(site, build):
     yield row(f"{label}: CPU time", "ms", cpu, ("when new", new_cpu), 3)
 
 
-def streams(site, build):
+def streams(site):
     def cost_of_change(count):
         # The changes have their own topology, so that reading the long list isn't part of their cost.
         config = site.write_list(f"web@{address(number)}" for number in range(SERVICE_MEMBERS - 1))
         added = ["web@10.2.0.100"]
-        daemon = Daemon(site, build, config + site.write_list(added, "added"))
-        wait_until("the members", lambda: len(daemon.members()) == SERVICE_MEMBERS)
+        daemon = Daemon(site, config + site.write_list(added, "added"))
+        site.wait_until("the members", lambda: len(daemon.members()) == SERVICE_MEMBERS)
         clients = [daemon.stream("/v1/endpoints/web?follow=true") for _ in range(count)]
         for client in clients:
             next(client)

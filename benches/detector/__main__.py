@@ -28,13 +28,11 @@ In `join` and in the cases that need seeds, a seed replaces gossip.
 import argparse
 import multiprocessing
 import sys
-import tempfile
-from pathlib import Path
 
 from benches.detector import plot, report, results, steps, tuning
 from benches.detector.setups import BEAM_SETUPS, CURVE_SETUPS, GENERAL_SETUPS, SETUPS
 from tests.lab.detector.cases import CASES
-from tests.lab.detector.cluster import Cluster, CommandError, NodeError
+from tests.lab.detector.cluster import CommandError, DetectorCluster, NodeError
 from tests.lab.detector.options import BUILD_FIX, TARGET, Parser, prepare
 from tests.lab.detector.suite import run_all
 from tests.lab.network import NODES_MAX
@@ -181,13 +179,9 @@ def run_setup(options, name, size, chosen, barrier):
     setup = SETUPS["seed" if is_join and name == "gossip" else name]
     log_path = options.results.with_name(f"{options.run}-{name}-{size}-{chosen[0].__name__}.log")
     try:
-        with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
-            cluster = Cluster(setup(options, size, Path(directory)), log, barrier)
-            try:
-                steps.form(cluster)
-                succeeded = [run_step(options, name, cluster, step) for step in chosen]
-            finally:
-                cluster.close()
+        with DetectorCluster(setup, options, size, log_path, barrier) as cluster:
+            steps.form(cluster)
+            succeeded = [run_step(options, name, cluster, step) for step in chosen]
     except NodeError as error:
         sys.exit(f"error: {name} with {size} nodes: {error}")
     finally:

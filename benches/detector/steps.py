@@ -241,7 +241,7 @@ def zone(cluster, _options):
 
 
 def cold(cluster, _options):
-    cluster.close()
+    cluster.remove_all()
     cluster.wait(1)
     began, costs = now(), count_costs(cluster)
     for node in cluster.nodes:

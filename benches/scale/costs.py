@@ -3,13 +3,13 @@
 import re
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from benches.scale.site import Shape, Site
 from tests.lab.clock import now, wait_for
+from tests.lab.cluster import Cluster
 
 GROWTH_MAX = 2
 ROUNDS = 3
@@ -25,7 +25,7 @@ REST_SECONDS = 0.02
 FLUSH_BYTES = 256 << 20
 
 
-class Subject(ExitStack):
+class Subject(Cluster):
     """A program with `size` members, which ends with this context."""
 
     def __init__(self, site: Site, shape: Shape, size: int) -> None:

@@ -5,7 +5,6 @@ import json
 import os
 import resource
 import shutil
-import socket
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -14,9 +13,9 @@ from queue import Queue
 
 from benches.scale.costs import Subject
 from benches.scale.site import HOOK_PORT, SERVICE, Shape, Site, address, write_list
+from tests.lab.clients import SOA, A, count_answers, read_stream, request
 from tests.lab.clock import wait_for
-from tests.lab.load import SOA, WAIT_SECONDS_MAX, A, count_answers, request
-from tests.lab.processes import cpu_seconds, end, spawn
+from tests.lab.processes import cpu_seconds
 
 # The members of the short list. Each of the last two has a hook.
 FEW = ["plain", "hooked", "debounced"]
@@ -37,9 +36,7 @@ class Daemon(Subject):
         self.label = f"d{number}"
         self.port = 9000 + number
         self.dns_port = 9500 + number
-        self.home = site.directory / self.label
-        self.api = f"unix:{self.home}/api.sock"
-        self.config = self.home / "etc/cluster.toml"
+        self.config = self.config_file(self.label)
         self.streams: dict[str, Iterator[bytes]] = {}
         self.ended_seconds = 0.0
 
@@ -51,11 +48,8 @@ class Daemon(Subject):
                 for index, name in enumerate(FEW)
             ],
         }
-        self.config.parent.mkdir(parents=True)
         for name, nodes in self.lists.items():
-            write_list(self.home / name / "nodes.json", nodes)
-        self.config.write_text(self.configuration())
-        self.config.chmod(0o600)
+            write_list(self.directory / name / "nodes.json", nodes)
         self.start()
 
     def configuration(self) -> str:
@@ -63,7 +57,7 @@ class Daemon(Subject):
             f"""
             [topologies.{name}]
             strategy = "file"
-            config = {{ path = "{self.home / name}/nodes.json", interval = "1h", file_bytes_max = {64 << 20} }}
+            config = {{ path = "{self.directory / name}/nodes.json", interval = "1h", file_bytes_max = {64 << 20} }}
             connect = "none"
             failure_detector = {json.dumps(self.shape.is_unanswered and name == "long")}
             """
@@ -82,7 +76,7 @@ class Daemon(Subject):
         ]
         head = f"""
             node = {{ name = "local@127.0.0.1", service = "local", port = {HOOK_PORT} }}
-            state.directory = "{self.home}/state"
+            state.directory = "{self.directory}/state"
             dns = {{ listen = "127.0.0.1:{self.dns_port}", domain = "consul" }}
             """
         if self.shape.is_unanswered:
@@ -103,8 +97,8 @@ class Daemon(Subject):
     def refuse_config(self) -> int:
         """Checks a file that has an address in place of a name, for each ten members."""
         errors = max(self.size // 10, 1)
-        file = self.config.with_name("wrong.toml")
-        file.write_text(fixed_topology("wrong", [address(number) for number in range(errors)]))
+        hosts = [address(number) for number in range(errors)]
+        file = self.write(self.config.with_name("wrong.toml"), fixed_topology("wrong", hosts))
         command = [self.site.program, "check", "--config", file, "--plugins", self.site.plugins]
         result = self.run(command)
         assert result.returncode == 1 and b"hosts[0]" in result.stdout + result.stderr, result
@@ -112,10 +106,8 @@ class Daemon(Subject):
 
     def start(self) -> None:
         """Returns once the daemon has all members, and DNS can return them."""
-        command = [self.site.program, "run", "--config", self.config, "--plugins", self.site.plugins]
-        command += ["--listen", self.api, "--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
-        self.process = spawn(command, env={**os.environ, "HOME": self.home})
-        self.callback(end, self.process)
+        arguments = ["--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
+        self.process = self.start_daemon(self.label, self.site, self.configuration(), *arguments)
 
         def has_members() -> bool:
             assert self.process.poll() is None, "the daemon has exited"
@@ -135,12 +127,12 @@ class Daemon(Subject):
         self.reset()
         self.ended_seconds -= children_cpu_seconds()
         self.process.terminate()
-        self.process.wait(WAIT_SECONDS_MAX)
+        self.process.wait(self.wait_seconds_max)
         self.ended_seconds += children_cpu_seconds()
 
         self.site.resolver.forget(self.label)
         if not keeps_state:
-            shutil.rmtree(self.home / "state")
+            shutil.rmtree(self.directory / "state")
         self.start()
         return self.size
 
@@ -164,7 +156,7 @@ class Daemon(Subject):
 
     def command(self, *words: str) -> bytes:
         """Runs the command line. A negative result is as good as any."""
-        result = self.run([self.site.program, *words, "--api", self.api])
+        result = self.run([self.site.program, *words, "--api", self.api(self.label)])
         assert result.returncode <= 1 and result.stdout, result
         return result.stdout
 
@@ -180,7 +172,7 @@ class Daemon(Subject):
         events = self.stream("/v1/events?topology=short" if topology == "short" else f"/v1/events?{self.cursor()}")
         node = self.lists[topology][index]
         node["ready"] = not node.get("ready", True)
-        write_list(self.home / topology / "nodes.json", self.lists[topology])
+        write_list(self.directory / topology / "nodes.json", self.lists[topology])
         kind = b'"node_up"' if node["ready"] else b'"node_down"'
         next(data for data in events if kind in data and node["name"].encode() in data)
 
@@ -190,21 +182,16 @@ class Daemon(Subject):
     def stream(self, path: str) -> Iterator[bytes]:
         """Returns the data of a stream's events, apart from an initial list. It stays open until the next `reset`."""
         if path not in self.streams:
-            self.streams[path] = self.read_stream(path)
+            self.streams[path] = read_stream(self.port, path)
             if "since=" not in path:
                 next(self.streams[path])
         return self.streams[path]
-
-    def read_stream(self, path: str) -> Iterator[bytes]:
-        with socket.create_connection(("127.0.0.1", self.port), WAIT_SECONDS_MAX) as client:
-            client.sendall(f"GET {path} HTTP/1.0\r\nhost: 127.0.0.1:{self.port}\r\n\r\n".encode())
-            yield from (line for line in client.makefile("rb") if line.startswith(b"data: "))
 
     def run_hook(self, name: str) -> int:
         """Changes the member that a hook is about, and returns the size of the hook's request."""
         requests = self.site.hooks.received[f"/{self.label}/{name}"] = Queue()
         self.flip(index=FEW.index(name))
-        return requests.get(timeout=WAIT_SECONDS_MAX)
+        return requests.get(timeout=self.wait_seconds_max)
 
 
 def fixed_topology(name: str, hosts: list[str]) -> str:

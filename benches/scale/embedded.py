@@ -4,14 +4,12 @@ Each reads the members from the file in its argument, and prints a line once the
 that it reads, it then makes these calls, and prints the number of items.
 """
 
-import os
 import subprocess
-import tempfile
 from pathlib import Path
 
 from benches.scale.costs import Subject
 from benches.scale.site import Shape, Site, write_list
-from tests.lab.processes import cpu_seconds_of, end, end_with_parent
+from tests.lab.processes import cpu_seconds_of, end
 
 
 class EmbeddedNode(Subject):
@@ -19,8 +17,7 @@ class EmbeddedNode(Subject):
 
     def __init__(self, site: Site, shape: Shape, size: int) -> None:
         super().__init__(site, shape, size)
-        self.home = Path(tempfile.mkdtemp(dir=site.directory))
-        self.file = self.home / "list/nodes.json"
+        self.file = self.directory / "list/nodes.json"
         self.ended_seconds = 0.0
         write_list(self.file, [shape.node(number) for number in range(size)])
         self.pids: list[int] = []
@@ -29,16 +26,9 @@ class EmbeddedNode(Subject):
         raise NotImplementedError
 
     def start(self) -> None:
-        self.process = subprocess.Popen(
-            [*self.command(), self.file],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            env={**os.environ, "HOME": str(self.home), "LANG": "C.UTF-8"},
-            start_new_session=True,
-            preexec_fn=end_with_parent,
-        )
-        self.callback(end, self.process)
+        variables = dict(HOME=self.directory, LANG="C.UTF-8")
+        pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.process = self.spawn([*self.command(), self.file], variables=variables, **pipes)
         # The line has the IDs of its processes.
         self.pids = self.read_numbers()
 
@@ -77,13 +67,5 @@ class ElixirNode(EmbeddedNode):
         # Busy waiting would count as CPU time.
         flags = "+sbwt none +sbwtdcpu none +sbwtdio none"
         script = Path(__file__).with_name("node.exs")
-        return [
-            "elixir",
-            "--erl",
-            flags,
-            "--name",
-            f"{self.home.name}@127.0.0.1",
-            "-pa",
-            self.site.elixir_modules,
-            script,
-        ]
+        name = f"{self.directory.name}@127.0.0.1"
+        return ["elixir", "--erl", flags, "--name", name, "-pa", self.site.elixir_modules, script]

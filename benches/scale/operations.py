@@ -6,7 +6,7 @@ from benches.scale.costs import Operation
 from benches.scale.daemon import Daemon
 from benches.scale.embedded import EmbeddedNode
 from benches.scale.site import SERVICE, address
-from tests.lab.load import SOA
+from tests.lab.clients import SOA, read_stream
 
 MEMBER = f"app@{address(1)}"
 # What the page asks for while it's open.
@@ -61,7 +61,7 @@ def look_up(daemon: Daemon) -> int:
 
 
 def load_page(daemon: Daemon) -> int:
-    return len(daemon.get("/", "/v1/plugins", *PAGE_REFRESH)) + len(next(daemon.read_stream("/v1/events")))
+    return len(daemon.get("/", "/v1/plugins", *PAGE_REFRESH)) + len(next(read_stream(daemon.port, "/v1/events")))
 
 
 def get(label: str, *paths: str) -> Operation:

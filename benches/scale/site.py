@@ -13,8 +13,8 @@ from queue import Queue
 from typing import Any
 
 from tests.lab import ROOT
+from tests.lab.clients import A
 from tests.lab.clock import wait_for
-from tests.lab.load import A
 from tests.lab.processes import run
 
 Node = dict[str, Any]

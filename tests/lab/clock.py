@@ -11,14 +11,19 @@ PATIENCE_SECONDS = 150
 now = time.monotonic
 
 
-def wait_for(what, condition, seconds=PATIENCE_SECONDS, poll_seconds=0.2):
-    """Returns the first true result of `condition`."""
+def wait_for(what, condition, seconds=PATIENCE_SECONDS, poll_seconds=0.2, tolerated=()):
+    """Returns the first true result of `condition`. The `tolerated` errors count as false."""
     deadline = now() + seconds
-    while not (result := condition()):
+    last_error = None
+    while True:
+        try:
+            if result := condition():
+                return result
+        except tolerated as error:
+            last_error = error
         if now() > deadline:
-            raise TimeoutError(f"waited {seconds} s for {what}")
+            raise TimeoutError(f"waited {seconds} s for {what}") from last_error
         time.sleep(poll_seconds)
-    return result
 
 
 def holds(what, condition, seconds):

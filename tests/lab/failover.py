@@ -7,9 +7,6 @@ sends to each other node all the time. The variants run at the same time, with t
 Where nothing may close at all, the control has dns_cluster's rule, and only ever connects nodes.
 """
 
-import argparse
-import multiprocessing
-import os
 import random
 import socket
 import sys
@@ -26,9 +23,9 @@ from tests.lab import DETECTOR_PORT, ROOT
 from tests.lab.clock import now
 from tests.lab.erlang.mesh import FIXED_PORT, Mesh, Variant, build, pause, resume, wait_until
 from tests.lab.name_server import QUERY
-from tests.lab.netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, form, sleep
+from tests.lab.netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, fault_parser, form, sleep
 from tests.lab.network import address
-from tests.lab.processes import become_root, end_with_parent, spawn
+from tests.lab.processes import become_root, in_parallel
 
 # How much later than the control's our `nodedown` may come.
 DELAY_SECONDS_MAX = 6
@@ -98,8 +95,8 @@ FAULTS = {}
 
 
 class FailoverMesh(Mesh):
-    def __init__(self, variant, directory, log):
-        super().__init__(variant, directory, log)
+    def __init__(self, variant, built, log_path):
+        super().__init__(variant, built, log_path)
         self.sidecars = {}
 
     def join_expression(self, node, kind):
@@ -133,8 +130,8 @@ class FailoverMesh(Mesh):
         return f"netsplit_node:join({detector}, {source})"
 
     def start_sidecar(self, node):
-        config = self.dns.directory / f"{node}.toml"
-        tls = ", ".join(f'{option} = "{self.directory}/{file}"' for option, file in TLS_FILES.items())
+        config = self.directory / f"{node}.toml"
+        tls = ", ".join(f'{option} = "{self.built}/{file}"' for option, file in TLS_FILES.items())
         config.write_text(f"""
             node.name = "{self.names[node]}"
             [topologies.lab]
@@ -145,16 +142,9 @@ class FailoverMesh(Mesh):
             disconnect_live = "{"never" if self.variant.never_closes else "auto"}"
             {f"tls = {{ {tls} }}" if self.variant.has_tls else ""}
         """)
-        command = [
-            "env",
-            "COOKIE=netsplits",
-            self.directory / "cluster_host/priv/cluster-host",
-            "run",
-            "--config",
-            config,
-        ]
-        with self.network.inside(node):
-            self.sidecars[node] = spawn([*command, "--listen", f"unix:{config}.sock"], stdout=self.log, stderr=self.log)
+        command = [self.built / "cluster_host/priv/cluster-host", "run", "--config", config]
+        command += ["--listen", f"unix:{config}.sock"]
+        self.sidecars[node] = self.spawn(command, node, {"COOKIE": "netsplits"}, stdout=self.log, stderr=self.log)
 
     def kill(self, node):
         super().kill(node)
@@ -405,48 +395,34 @@ def main():
 
 
 def parse_arguments():
-    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-    epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
-    parser = argparse.ArgumentParser(
-        description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    parser = fault_parser("failover", __doc__, FAULTS)
     parser.add_argument(
         "--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all"
     )
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS), help="default: all")
     parser.add_argument("--runs", type=int, default=1, help="runs of each fault in each setup (default: 1)")
     parser.add_argument(
-        "--program", type=Path, default=target / "debug/cluster-host", help="the program of the package"
-    )
-    parser.add_argument(
         "--package", type=Path, default=ROOT / "elixir", help="the package's source, to measure another version"
     )
-    parser.add_argument("--logs", type=Path, default=target / "bench/failover", help="directory of the logs")
     return parser.parse_args()
 
 
 def run_together(options, names, directory):
-    if not names:
-        return []
     jobs = [(options, name, index, directory) for index, name in enumerate(names)]
-    with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
-        return sum(pool.starmap(run_series, jobs, chunksize=1), [])
+    return sum(in_parallel(run_series, jobs), [])
 
 
 def run_series(options, name, index, directory):
-    end_with_parent()
     records = []
-    with (options.logs / f"{index}-{name}.log").open("w", buffering=1) as log:
-        mesh = FailoverMesh(SETUPS[name], directory, log)
+    with FailoverMesh(SETUPS[name], directory, options.logs / f"{index}-{name}.log") as mesh:
         for fault_name in [it for it in options.faults if FAULTS[it].applies(mesh.variant)] * options.runs:
             if not mesh.processes:
                 form(mesh)
             records.append(record := run_fault(mesh, fault_name) | dict(setup=name))
-            outcome = f"FAILED: {'; '.join(record['problems'])}; see {log.name}" if record["problems"] else "ok"
+            outcome = f"FAILED: {'; '.join(record['problems'])}; see {mesh.log.name}" if record["problems"] else "ok"
             print(f"test {fault_name} ({name}) ... {outcome}\n", end="", flush=True)
             if record["problems"] or record["has_hung"]:
                 list(map(mesh.kill, mesh.nodes))
-        list(map(mesh.kill, mesh.nodes))
     return records
 
 

@@ -5,28 +5,30 @@ The exit code is 1 after a wrong answer.
 The machine 0 has HAProxy and a watcher. The machines 1 and 2 have another service, and 3 and 4 have `web`.
 """
 
-import argparse
 import json
-import multiprocessing
-import os
 import re
 import signal
 import socket
-import socketserver
 import statistics
 import subprocess
-import tempfile
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
-from tests.lab import ROOT
 from tests.lab.clock import now, repeating
-from tests.lab.haproxy import PROXY_PORT, QUERY, Application, haproxy_recipe, succeeds, wait_until
-from tests.lab.network import PREFIX_BITS, Network, address
-from tests.lab.processes import become_root, end, read_lines, spawn
+from tests.lab.cluster import Cluster
+from tests.lab.haproxy import (
+    POLL_SECONDS,
+    PROXY_PORT,
+    QUERY,
+    haproxy_recipe,
+    start_application,
+    start_haproxy,
+    succeeds,
+)
+from tests.lab.network import PREFIX_BITS, address
+from tests.lab.options import daemon_parser
+from tests.lab.processes import become_root, in_parallel, read_lines
 from tests.lab.tables import marked, ratio_goal, table
 
 MEMBERS, INSTANCES = (1, 2, 3, 4), (3, 4)
@@ -55,7 +57,7 @@ def blind_watcher(site):
         with site.network.dropping("ip protocol { tcp, udp } th dport 7950 iif v0", "ip protocol udp oif v0"):
             site.daemons[0].terminate()
             site.daemons[0].wait()
-            site.start_daemon(0)
+            site.start(0)
             time.sleep(15)
         time.sleep(5)
 
@@ -88,14 +90,11 @@ CASES = (gateway, blind_watcher, service_address, proxy_link, migration)
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
-    parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
+    parser = daemon_parser(__doc__)
     parser.add_argument("--tonic", type=Path, help="the program of examples/tonic, to measure it too")
     options = parser.parse_args()
     become_root()
-    with multiprocessing.Pool(len(CASES), maxtasksperchild=1) as pool:
-        results = pool.starmap(count_failures, [(options, case) for case in CASES], chunksize=1)
+    results = in_parallel(count_failures, [(options, case) for case in CASES])
     print("| Failed requests | `cluster-host` | Fixed servers | All requests | Goal |\n|---|---|---|---|---|")
     for case, (ours, fixed, requests) in zip(CASES, results):
         goal = marked(f"≤ {FURTHER_FAILURES_MAX} more", ours <= fixed + FURTHER_FAILURES_MAX)
@@ -105,7 +104,7 @@ def main():
 
 
 def count_failures(options, case):
-    with open_site(options) as site, ThreadPoolExecutor(128, initializer=site.network.machines[0].enter) as pool:
+    with Site(options) as site, ThreadPoolExecutor(128, initializer=site.network.machines[0].enter) as pool:
         site.start_proxies()
         requests = {OURS: [], FIXED: []}
 
@@ -121,17 +120,15 @@ def count_failures(options, case):
 
 def measure_tonic(options):
     """Prints the time from the death of a machine to the last failed call, relative to that of the member list."""
-    with open_site(options) as site:
+    with Site(options) as site:
         for machine in INSTANCES:
-            site.start(machine, [options.tonic.resolve(), "serve", "0.0.0.0:8080"])
-        api = f"unix:{site.directory}/0.sock"
-        calls = read_lines(site.start(0, [options.tonic.resolve(), "call", api, "web"], subprocess.PIPE))
-        events = read_lines(
-            site.start(0, [options.program.resolve(), "events", "--follow", "--json", "--api", api], subprocess.PIPE)
-        )
+            site.spawn([options.tonic.resolve(), "serve", "0.0.0.0:8080"], machine)
+        calls = read_lines(site.spawn([options.tonic.resolve(), "call", site.api(0), "web"], 0, stdout=subprocess.PIPE))
+        follow = [options.program, "events", "--follow", "--json", "--api", site.api(0)]
+        events = read_lines(site.spawn(follow, 0, stdout=subprocess.PIPE))
         times = []
         for run in range(TONIC_DEATHS):
-            wait_until("both instances", lambda: site.lookup() == set(INSTANCES))
+            site.wait_until("both instances", lambda: site.lookup() == set(INSTANCES))
             time.sleep(2 + run / TONIC_DEATHS)
             with site.network.isolated(INSTANCES[run % 2]):
                 died = now()
@@ -155,75 +152,42 @@ def measure_tonic(options):
     print("\n" + table(titles, [cells]))
 
 
-@contextmanager
-def open_site(options):
-    with tempfile.TemporaryDirectory() as directory:
-        site = Site(options, Path(directory))
-        try:
-            for machine in site.network.nodes:
-                site.network.machines[machine].run_ip(f"addr add {second_address(machine)}/{PREFIX_BITS} dev eth0")
-                site.start_daemon(machine)
-            wait_until("the instances", lambda: site.lookup() == set(INSTANCES))
-            yield site
-        finally:
-            for process in site.processes:
-                end(process)
-
-
 def second_address(machine):
     return address(machine).replace("10.9.", "10.8.")
 
 
-class Site:
-    def __init__(self, options, directory):
-        self.options, self.directory, self.network, self.processes, self.daemons = (
-            options,
-            directory,
-            Network(5),
-            [],
-            {},
-        )
+class Site(Cluster):
+    poll_seconds = POLL_SECONDS
 
-    def start(self, machine, command, output=subprocess.DEVNULL):
-        with self.network.inside(machine):
-            environment = os.environ | {"STATE_DIRECTORY": str(self.directory)}
-            self.processes.append(spawn(command, env=environment, stdout=output, stderr=subprocess.DEVNULL))
-        return self.processes[-1]
+    def __init__(self, options):
+        super().__init__(machines=5, output=subprocess.DEVNULL)
+        self.options = options
+        self.daemons = {}
+        for machine in self.network.nodes:
+            self.network.machines[machine].run_ip(f"addr add {second_address(machine)}/{PREFIX_BITS} dev eth0")
+            self.start(machine)
+        self.wait_until("the instances", lambda: self.lookup() == set(INSTANCES))
 
-    def start_daemon(self, machine):
+    def start(self, machine):
         node = f'''[node]
 name = "n@{address(machine)}"
 service = "{"web" if machine in INSTANCES else "other"}"
 addresses = ["{address(machine)}:8080", "{second_address(machine)}:8080"]'''
-        (config := self.directory / f"{machine}.toml").write_text(f'''secret = "the secret of the benchmark"
+        config = f'''secret = "the secret of the benchmark"
 {node if machine else 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'}
 [topologies.list]
 strategy = "epmd"
 config.hosts = {json.dumps([f"n@{address(member)}" for member in MEMBERS])}
-connect = "none"''')
-        command = [
-            self.options.program.resolve(),
-            "run",
-            "--config",
-            config,
-            "--plugins",
-            self.options.plugins.resolve(),
-        ]
-        self.daemons[machine] = self.start(machine, [*command, f"--listen=unix:{self.directory}/{machine}.sock"])
+connect = "none"'''
+        self.daemons[machine] = self.start_daemon(machine, self.options, config, machine=machine)
 
     def start_proxies(self):
         for machine in INSTANCES:
-            with self.network.inside(machine):
-                server = socketserver.ThreadingTCPServer(("", 8080), Application)
-            server.daemon_threads = True
-            threading.Thread(target=server.serve_forever, daemon=True).start()
+            start_application(self, machine)
         servers = "\n".join(f"server web{machine} {address(machine)}:8080 check" for machine in INSTANCES)
         fixed = re.sub("server-template.*", servers, haproxy_recipe()).replace(f":{OURS}", f":{FIXED}")
-        for port, config in ((OURS, haproxy_recipe()), (FIXED, fixed)):
-            (file := self.directory / f"{port}.cfg").write_text(config)
-            self.start(0, ["haproxy", "-db", "-f", file])
-            with self.network.inside(0):
-                wait_until("HAProxy", lambda: succeeds(port))
+        start_haproxy(self, OURS, haproxy_recipe())
+        start_haproxy(self, FIXED, fixed)
         # HAProxy tolerates a failed check only after several good ones.
         time.sleep(8)
 

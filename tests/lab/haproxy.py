@@ -2,19 +2,21 @@
 
 import http.client
 import http.server
+import socketserver
 import struct
+import threading
 from contextlib import suppress
 
 from tests.lab import ROOT
-from tests.lab.clock import wait_for
+from tests.lab.cluster import Cluster
 
 # The port on which the recipe listens.
 PROXY_PORT = 8001
 # A DNS query for the addresses of the `web` service.
 QUERY = struct.pack(">6H", 1, 0, 1, 0, 0, 0) + b"\3web\7service\6consul\0" + struct.pack(">2H", 1, 1)
+# Often enough to measure how long a wait takes.
 POLL_SECONDS = 0.005
 REQUEST_SECONDS_MAX = 0.3
-WAIT_SECONDS_MAX = 120
 
 
 def haproxy_recipe():
@@ -33,9 +35,18 @@ def succeeds(port, timeout=REQUEST_SECONDS_MAX):
         connection.close()
 
 
-def wait_until(what, condition):
-    """Polls often enough to measure how long the wait takes."""
-    wait_for(what, condition, WAIT_SECONDS_MAX, POLL_SECONDS)
+def start_haproxy(cluster: Cluster, port: int, config: str) -> None:
+    """Starts HAProxy on the first machine, and waits until a request succeeds."""
+    cluster.spawn(["haproxy", "-db", "-f", cluster.write(f"{port}.cfg", config)], 0)
+    with cluster.network.inside(0):
+        cluster.wait_until("HAProxy", lambda: succeeds(port))
+
+
+def start_application(cluster: Cluster, machine: int) -> None:
+    with cluster.network.inside(machine):
+        server = socketserver.ThreadingTCPServer(("", 8080), Application)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 class Application(http.server.BaseHTTPRequestHandler):

@@ -5,24 +5,23 @@ network namespace of its own.
 """
 
 import argparse
-import http.client
 import json
 import multiprocessing
 import os
 import selectors
+import shutil
 import signal
 import socket
-import struct
 import subprocess
 import sys
-import tempfile
 import time
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
-from pathlib import Path
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 
+from tests.lab.clients import count_answers, explain, request
 from tests.lab.clock import now
+from tests.lab.cluster import Cluster
 from tests.lab.options import daemon_parser
-from tests.lab.processes import end_with_parent, isolate, raise_file_limit, spawn
+from tests.lab.processes import end, end_with_parent, isolate, raise_file_limit
 
 MEMBERS = 5_000
 SERVICE_SIZE = 10
@@ -30,14 +29,12 @@ API_PORT = 4444
 DNS_PORT = 8600
 SECRET = "only for this benchmark, 0123456789abcdef"
 TOKEN = "only-for-this-benchmark"
-A, SOA = 1, 6
 LOAD_STREAMS = 1_000
 FLOOD_CONNECTIONS = 500
 # A death is normally reported after 1 to 1.5 s, and a daemon that doesn't answer is reported after 5 s.
 DEATH_SECONDS_MAX = 10
 TEST_DEATH_SECONDS_MAX = 4
 LOAD_SECONDS_MIN = 8
-WAIT_SECONDS_MAX = 120
 
 
 def main():
@@ -54,8 +51,8 @@ def main():
                 ends_at = now() + LOAD_SECONDS_MIN
                 seconds = trio.death(0)
                 while now() < ends_at:
-                    request(API_PORT, "/healthz")
-                    request(API_PORT, "/v1/endpoints/s0")
+                    request(API_PORT, "/healthz", token=TOKEN)
+                    request(API_PORT, "/v1/endpoints/s0", token=TOKEN)
                     time.sleep(0.2)
             print(
                 f"{label}: a death was reported after {seconds:.1f} s, with {trio.false_downs()} false reports",
@@ -66,30 +63,21 @@ def main():
     return 0
 
 
-class Lab(ExitStack):
-    """A temporary directory, and processes that end with it."""
+class Lab(Cluster):
+    tolerated = (OSError,)
 
     def __init__(self, options):
         super().__init__()
         self.options = options
-        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory()))
-
-    def write(self, name, text):
-        path = self.directory / name
-        path.write_text(text)
-        path.chmod(0o600)
-        return path
-
-    def start(self, command, **more):
-        home = tempfile.mkdtemp(dir=self.directory)
-        process = spawn(command, env=dict(os.environ, HOME=home, XDG_STATE_HOME=home), **more)
-        self.callback(end, process)
-        return process
 
     def daemon(self, name, config, *arguments, log=subprocess.DEVNULL):
-        file = self.write(f"{name}.toml", f'secret = "{SECRET}"\n{config}')
-        run = [self.options.program.resolve(), "run", "--config", file, "--plugins", self.options.plugins.resolve()]
-        return self.start([*run, "--listen", f"unix:{self.directory}/{name}.sock", *arguments], stderr=log)
+        """Starts a daemon without saved state."""
+        shutil.rmtree(self.home(name), ignore_errors=True)
+        return self.start_daemon(name, self.options, f'secret = "{SECRET}"\n{config}', *arguments, stderr=log)
+
+    def state(self, observer, node):
+        """Returns the state of a member at a daemon, or None."""
+        return (explain(self.api(observer), node).get("member") or {}).get("state")
 
     def proxy_daemon(self, members, config="", log=subprocess.DEVNULL):
         """Starts a daemon that reads its members from a file, and serves DNS and an API port with a token."""
@@ -112,25 +100,8 @@ connect = "none"
 config.path = "{self.write("nodes.json", json.dumps(nodes))}"
 """
         daemon = self.daemon("proxy", config, "--listen", f"127.0.0.1:{API_PORT}", log=log)
-        wait_until("the members", lambda: count_answers(DNS_PORT, service(members - 1)) == SERVICE_SIZE)
+        self.wait_until("the members", lambda: count_answers(DNS_PORT, service(members - 1)) == SERVICE_SIZE)
         return daemon
-
-    def state(self, observer, node):
-        """Returns the state of a member at a daemon, or None."""
-        with closing(http.client.HTTPConnection("localhost")) as connection:
-            connection.sock = socket.socket(socket.AF_UNIX)
-            connection.sock.settimeout(DEATH_SECONDS_MAX)
-            try:
-                connection.sock.connect(f"{self.directory}/{observer}.sock")
-                connection.request("GET", f"/v1/members/{node}")
-                return (json.load(connection.getresponse()).get("member") or {}).get("state")
-            except OSError:
-                return None
-
-
-def end(process):
-    process.kill()
-    process.wait()
 
 
 def address(number):
@@ -142,43 +113,11 @@ def service(number):
     return f"s{number // SERVICE_SIZE}"
 
 
-def wait_until(what, condition):
-    deadline = now() + WAIT_SECONDS_MAX
-    while True:
-        with suppress(OSError):
-            if condition():
-                return
-        if now() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)
-
-
-def request(port, path, body=None):
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=DEATH_SECONDS_MAX)) as connection:
-        headers = {"authorization": f"Bearer {TOKEN}"} if port == API_PORT else {}
-        connection.request("PUT" if body else "GET", path, body and json.dumps(body), headers)
-        response = connection.getresponse()
-        if response.status != http.client.OK:
-            raise OSError(f"{path}: status {response.status}")
-        return response.read()
-
-
-def count_answers(port, name, kind=A):
-    """Sends a query with EDNS, without which Consul returns only three records."""
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.service.consul.".split("."))
-    opt = struct.pack(">BHHIH", 0, 41, 1232, 0, 0)
-    with socket.socket(type=socket.SOCK_DGRAM) as client:
-        client.settimeout(DEATH_SECONDS_MAX)
-        client.connect(("127.0.0.1", port))
-        client.send(struct.pack(">6H", 1, 0, 1, 0, 0, 1) + labels + struct.pack(">2H", kind, 1) + opt)
-        return struct.unpack_from(">H", client.recv(4096), 6)[0]
-
-
 @contextmanager
 def streams(count):
     with ExitStack() as stack:
         clients = [
-            stack.enter_context(socket.create_connection(("127.0.0.1", API_PORT), WAIT_SECONDS_MAX))
+            stack.enter_context(socket.create_connection(("127.0.0.1", API_PORT), Lab.wait_seconds_max))
             for _ in range(count)
         ]
         for number, client in enumerate(clients):
@@ -226,13 +165,13 @@ class Trio:
     def __init__(self, lab):
         self.lab = lab
         self.victims = 0
-        self.log_reader = lab.start(["sh", "-c", 'exec cat "$0"', self.pipe()], stdout=subprocess.DEVNULL)
+        self.log_reader = lab.spawn(["sh", "-c", 'exec cat "$0"', self.pipe()], stdout=subprocess.DEVNULL)
         self.log = lab.enter_context(open(self.pipe(), "w"))
         lab.proxy_daemon(MEMBERS, self.config("proxy", 1), log=self.log)
 
         self.witness_log = lab.directory / "witness.log"
         lab.daemon("witness", self.config("witness", 2), log=lab.enter_context(self.witness_log.open("w")))
-        wait_until("the witness", lambda: lab.state("witness", "proxy@127.0.0.1") == "up")
+        lab.wait_until("the witness", lambda: lab.state("witness", "proxy@127.0.0.1") == "up")
 
     def pipe(self):
         path = self.lab.directory / "log"
@@ -259,7 +198,7 @@ topologies.trio = {{ seeds = ["127.0.0.1", "127.0.0.2"], connect = "none" }}
     @contextmanager
     def stalled_log(self):
         self.log_reader.send_signal(signal.SIGSTOP)
-        filler = self.lab.start(["cat", "/dev/zero"], stdout=self.log)
+        filler = self.lab.spawn(["cat", "/dev/zero"], stdout=self.log)
         yield
         end(filler)
         self.log_reader.send_signal(signal.SIGCONT)

@@ -1,11 +1,9 @@
 """CoreDNS with the addresses of the nodes that are ready, as for a headless Service of Kubernetes."""
 
 import subprocess
-import tempfile
-from pathlib import Path
 
 from tests.lab.network import address
-from tests.lab.processes import enter_mount_namespace, spawn
+from tests.lab.processes import enter_mount_namespace
 
 QUERY = "shop.internal"
 
@@ -13,16 +11,16 @@ QUERY = "shop.internal"
 class NameServer:
     """Runs on the machine after the last node. Creating it gives this process its own /etc/resolv.conf."""
 
-    def __init__(self, network, size, directory):
-        self.nodes, self.directory = range(size), Path(tempfile.mkdtemp(dir=directory))
+    def __init__(self, cluster, size):
+        self.nodes, self.directory = range(size), cluster.directory
         self.omit()
-        settings, resolver = self.directory / "Corefile", self.directory / "resolv.conf"
-        settings.write_text(f". {{\n hosts {self.directory}/hosts {{\n ttl 1\n reload 100ms\n }}\n}}\n")
-        resolver.write_text(f"nameserver {address(size)}\n")
+        settings = cluster.write(
+            "Corefile", f". {{\n hosts {self.directory}/hosts {{\n ttl 1\n reload 100ms\n }}\n}}\n"
+        )
+        resolver = cluster.write("resolv.conf", f"nameserver {address(size)}\n")
         enter_mount_namespace()
         subprocess.run(["mount", "--bind", resolver, "/etc/resolv.conf"], check=True)
-        with network.inside(size):
-            spawn(["coredns", "-quiet", "-conf", settings])
+        cluster.spawn(["coredns", "-quiet", "-conf", settings], size)
 
     def omit(self, *omitted):
         """Lists all nodes except these."""

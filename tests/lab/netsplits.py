@@ -6,7 +6,6 @@ time, with the Erlang and the CoreDNS on the PATH. The exit code is 1 if a run f
 """
 
 import argparse
-import multiprocessing
 import os
 import random
 import signal
@@ -22,7 +21,7 @@ from statistics import median
 from tests.lab import DETECTOR_PORT, ROOT
 from tests.lab.clock import now
 from tests.lab.erlang.mesh import Mesh, Variant, build, pause, resume, wait_until
-from tests.lab.processes import become_root, end_with_parent
+from tests.lab.processes import become_root, in_parallel
 
 # Erlang's tick needs at least 45 s.
 CLOSING_SECONDS_MAX = 30
@@ -353,12 +352,10 @@ def main():
     options = parse_arguments()
     become_root()
     options.logs.mkdir(parents=True, exist_ok=True)
-    context = multiprocessing.get_context("fork")
     with tempfile.TemporaryDirectory() as directory:
         build(Path(directory), options.program)
         jobs = [(options, name, index, Path(directory)) for index, name in enumerate(options.variants)]
-        with context.Pool(len(jobs), maxtasksperchild=1) as pool:
-            records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
+        records = sum(in_parallel(run_series, jobs), [])
     for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
         print(table(records, key, labels))
     is_late = print_closing_times([record for record in records if record["variant"] == "dns"])
@@ -372,12 +369,20 @@ def main():
     return 1 if failed or is_late else 0
 
 
-def parse_arguments():
+def fault_parser(suite: str, description: str, faults: dict) -> argparse.ArgumentParser:
+    """Returns a parser with the options that the failover suite has too."""
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-    epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
+    epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in faults.items())])
     parser = argparse.ArgumentParser(
-        description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+        description=description, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
     )
+    parser.add_argument("--program", type=Path, default=target / "debug/cluster-host", help="the package's program")
+    parser.add_argument("--logs", type=Path, default=target / "bench" / suite, help="directory of the logs")
+    return parser
+
+
+def parse_arguments():
+    parser = fault_parser("netsplits", __doc__, FAULTS)
     parser.add_argument(
         "--faults",
         nargs="+",
@@ -387,10 +392,6 @@ def parse_arguments():
     )
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS), help="default: all")
     parser.add_argument("--runs", type=int, default=4, help="runs of each fault in each variant (default: 4)")
-    parser.add_argument(
-        "--program", type=Path, default=target / "debug/cluster-host", help="the program of the package"
-    )
-    parser.add_argument("--logs", type=Path, default=target / "bench/netsplits", help="directory of the logs")
     options = parser.parse_args()
     if any(FAULTS[name].needs_dns for name in options.faults or []) and set(options.variants) != {"dns"}:
         parser.error("a fault needs DNS; add --variants dns")
@@ -398,10 +399,8 @@ def parse_arguments():
 
 
 def run_series(options, variant, index, directory):
-    end_with_parent()
     records = []
-    with (options.logs / f"{index}-{variant}.log").open("w", buffering=1) as log:
-        mesh = Mesh(VARIANTS[variant], directory, log)
+    with Mesh(VARIANTS[variant], directory, options.logs / f"{index}-{variant}.log") as mesh:
         usual = [name for name in FAULTS if name == "death" or FAULTS[name].needs_dns == mesh.variant.has_dns]
         if mesh.variant.has_custom_strategy:
             usual = CUSTOM_STRATEGY_FAULTS
@@ -409,7 +408,7 @@ def run_series(options, variant, index, directory):
             if not mesh.processes:
                 form(mesh)
             records.append(record := run_fault(mesh, name) | dict(variant=variant))
-            outcome = f"FAILED: {'; '.join(record['problems'])}; see {log.name}" if record["problems"] else "ok"
+            outcome = f"FAILED: {'; '.join(record['problems'])}; see {mesh.log.name}" if record["problems"] else "ok"
             sys.stdout.write(f"test {name} ({variant}) ... {outcome}\n")
             sys.stdout.flush()
             if record["problems"]:

@@ -1,6 +1,7 @@
 """Starting, measuring and ending processes."""
 
 import ctypes
+import multiprocessing
 import os
 import re
 import resource
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -69,9 +71,21 @@ def start(log, *command, **options):
 def spawn(command, **options):
     # Linux shares busy cores between sessions. In one session, all nodes together would have the share of one
     # program.
-    return subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, start_new_session=True, preexec_fn=end_with_parent, **options
-    )
+    options.setdefault("stdin", subprocess.DEVNULL)
+    return subprocess.Popen(command, start_new_session=True, preexec_fn=end_with_parent, **options)
+
+
+def in_parallel(function: Callable, jobs: Sequence[tuple]) -> list:
+    """Calls a function with each job's arguments, each in its own process, which can thus enter its own network."""
+    # With any other start method, the workers wouldn't find the functions of a package's __main__.
+    with multiprocessing.get_context("fork").Pool(len(jobs) or 1, maxtasksperchild=1) as pool:
+        return pool.starmap(run_job, [(function, job) for job in jobs], chunksize=1)
+
+
+def run_job(function: Callable, arguments: tuple) -> object:
+    # This can't be the pool's initializer: an idle worker would be killed with the queue's lock, and hang the pool.
+    end_with_parent()
+    return function(*arguments)
 
 
 def end_with_parent():

@@ -17,8 +17,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import tempfile
-import time
 import traceback
 import urllib.request
 import uuid
@@ -26,8 +24,9 @@ from pathlib import Path
 
 from tests.lab import ROOT
 from tests.lab.clock import now
-from tests.lab.network import Network, address
-from tests.lab.processes import end, spawn
+from tests.lab.cluster import Cluster
+from tests.lab.network import address
+from tests.lab.processes import end
 
 GUIDE = (ROOT / "docs/guides/stable-names.md").read_text()
 # Machines are numbers, and each number has its own address.
@@ -35,7 +34,6 @@ FIRST_MACHINES = (0, 1, 2)
 SPARE_MACHINES = (3, 4, 5)
 # A watcher on this machine is the only seed.
 SEED = 6
-WAIT_SECONDS_MAX = 300
 CONTROL_SECONDS_MAX = 60
 COMMAND_SECONDS_MAX = 120
 # How long the guide says that a dead machine keeps its name, and how much later a busy lab may see it go.
@@ -175,24 +173,26 @@ class Nats(Program):
 PROGRAMS = {"etcd": Etcd, "nats": Nats}
 
 
-class Site:
+class Site(Cluster):
     """The machines of one scenario. Each one's unnamed daemon is a watcher, and serves as its resolver."""
 
-    def __init__(self, options, directory, program):
-        self.directory = directory
-        self.network = Network(SEED + 1)
+    wait_seconds_max = 300
+    poll_seconds = 1
+    tolerated = (AssertionError, LookupError, OSError, ValueError, subprocess.TimeoutExpired)
+
+    def __init__(self, options, program):
+        super().__init__(machines=SEED + 1)
         self.program = program(self)
         self.host_names = {machine: f"s{machine + 1}" for machine in self.network.nodes}
-        self.wait_seconds_max = WAIT_SECONDS_MAX
         # What a machine has in the unit's EnvironmentFile.
         self.variables = {}
         self.watchers, self.daemons, self.programs = {}, {}, {}
 
-        self.scripts = directory / "bin"
+        self.scripts = self.directory / "bin"
         self.scripts.mkdir()
         subprocess.run(f"{self.program.script}chmod +x start-*", shell=True, cwd=self.scripts, check=True)
         (self.scripts / "cluster-host").symlink_to(options.program.resolve())
-        (directory / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        (self.directory / "resolv.conf").write_text("nameserver 127.0.0.1\n")
 
         self.environment = os.environ | {
             "PATH": f"{self.scripts}:{os.environ['PATH']}",
@@ -227,7 +227,7 @@ class Site:
     def boot(self, *machines):
         for machine in machines:
             self.start_watcher(machine, self.program.table.replace("@s1", f"@{self.host_names[machine]}"))
-            self.start_daemon(machine)
+            self.start_instance(machine)
             self.start_program(machine)
 
     def start_watcher(self, machine, table=""):
@@ -237,20 +237,22 @@ seeds = ["{address(SEED)}"]
 dns.listen = "127.0.0.1:53"
 {table}""")
         command = f"exec cluster-host run --config {self.config(machine)}"
-        self.watchers[machine] = self.spawn(machine, "watcher", command)
+        self.watchers[machine] = self.start_script(machine, "watcher", command)
 
-    def start_daemon(self, machine):
+    def start_instance(self, machine):
         boot_id = self.directory / f"boot-{uuid.uuid4()}"
         boot_id.write_text(f"{uuid.uuid4()}\n")
         daemon = f"cluster-host run --config {self.config(machine)} --instance {self.program.service}"
         script = f"mount --bind {boot_id} /proc/sys/kernel/random/boot_id; exec {daemon}"
-        self.daemons[machine] = self.spawn(machine, "daemon", script)
+        self.daemons[machine] = self.start_script(machine, "daemon", script)
 
     def start_program(self, machine):
         command = f"env {self.variables.get(machine, '')} {self.program.command}"
         # As with systemd, no process of one attempt outlives it.
         attempt = f"unshare --pid --fork --kill-child --mount-proc {command}"
-        self.programs[machine] = self.spawn(machine, "program", f"while true; do {attempt} || true; sleep 2; done")
+        self.programs[machine] = self.start_script(
+            machine, "program", f"while true; do {attempt} || true; sleep 2; done"
+        )
 
     def config(self, machine):
         return self.directory / f"{machine}.toml"
@@ -264,7 +266,7 @@ dns.listen = "127.0.0.1:53"
                     end(processes.pop(machine))
 
     def move_disk(self, machine, to):
-        (self.directory / str(machine)).rename(self.directory / str(to))
+        (self.home(machine)).rename(self.home(to))
         self.host_names[to] = self.host_names[machine]
 
     def check(self):
@@ -281,19 +283,6 @@ dns.listen = "127.0.0.1:53"
 
         self.wait_until("one cluster", is_one_cluster)
 
-    def wait_until(self, what, condition):
-        """Unlike `clock.wait_for`, this takes an error for a program that isn't ready yet."""
-        deadline = now() + self.wait_seconds_max
-        error = None
-        while now() < deadline:
-            try:
-                if condition():
-                    return
-            except (AssertionError, LookupError, OSError, ValueError, subprocess.TimeoutExpired) as failure:
-                error = failure
-            time.sleep(1)
-        raise TimeoutError(f"{what}; the last error was {error!r}")
-
     def dns_name(self, machine):
         return f"{self.program.service}-{self.host_names[machine]}.node.cluster.internal"
 
@@ -301,9 +290,9 @@ dns.listen = "127.0.0.1:53"
         """Returns the address that a machine's resolver has for a host, or an empty string."""
         return self.run(machine, f"getent ahostsv4 {host} | head -n 1").partition(" ")[0]
 
-    def spawn(self, machine, name, script):
-        with self.network.inside(machine), (self.directory / f"{machine}-{name}.log").open("a") as log:
-            return spawn(self.shell(machine, script), env=self.environment, stdout=log, stderr=log)
+    def start_script(self, machine, name, script):
+        with (self.directory / f"{machine}-{name}.log").open("a") as log:
+            return self.spawn(self.shell(machine, script), machine, self.environment, stdout=log, stderr=log)
 
     def run(self, machine, script):
         """Returns the output of a script that has succeeded."""
@@ -317,7 +306,7 @@ dns.listen = "127.0.0.1:53"
 
     def shell(self, machine, script):
         """Returns the command that runs a script with a machine's host name, directories and resolver."""
-        home = self.directory / str(machine)
+        home = self.home(machine)
         for name in ("lib", "run"):
             (home / name).mkdir(parents=True, exist_ok=True)
 
@@ -338,8 +327,7 @@ def run_scenario(job):
     """Returns whether the scenario passed, and a report."""
     options, recipe, scenario, is_control = job
     label = f"{recipe} {scenario}" + (", with a list of addresses" if is_control else "")
-    with tempfile.TemporaryDirectory(prefix="stable-names-") as directory:
-        site = Site(options, Path(directory), PROGRAMS[recipe])
+    with Site(options, PROGRAMS[recipe]) as site:
         try:
             if is_control:
                 site.list_addresses()
@@ -349,10 +337,8 @@ def run_scenario(job):
             remark = run_control(site, scenario) if is_control else SCENARIOS[scenario](site)
             return True, f"ok    {label} ({now() - began:.0f} s): {remark or 'one cluster'}"
         except Exception:
-            logs = subprocess.run("tail -n 20 *.log", shell=True, cwd=directory, capture_output=True, text=True).stdout
-            return False, f"FAIL  {label}\n{traceback.format_exc()}{logs}"
-        finally:
-            site.power_off(*site.network.nodes)
+            tail = subprocess.run("tail -n 20 *.log", shell=True, cwd=site.directory, capture_output=True, text=True)
+            return False, f"FAIL  {label}\n{traceback.format_exc()}{tail.stdout}"
 
 
 def run_control(site, scenario):

@@ -9,8 +9,8 @@ from collections import defaultdict, namedtuple
 from contextlib import contextmanager
 
 from tests.lab.clock import now
-from tests.lab.network import Network
-from tests.lab.processes import cpu_seconds, spawn
+from tests.lab.cluster import Cluster
+from tests.lab.processes import cpu_seconds
 
 POLL_SECONDS = 0.1
 COMMAND_SECONDS_MAX = 30
@@ -35,16 +35,16 @@ def finish_command(process):
     return output
 
 
-class Cluster:
+class DetectorCluster(Cluster):
     """Nodes are numbers from 0. An event has the time at which its log line is read."""
 
-    def __init__(self, setup, log, barrier=None):
-        self.setup = setup
-        self.log = log
+    def __init__(self, setup_class, options, size, log_path, barrier=None):
+        super().__init__(size)
+        self.setup = setup_class(options, size, self.directory)
+        self.log = self.enter_context(log_path.open("wb"))
         self.barrier = barrier
-        self.nodes = range(setup.size)
-        self.network = Network(setup.size)
-        if not setup.has_multicast:
+        self.nodes = range(size)
+        if not self.setup.has_multicast:
             self.network.block("ip daddr 224.0.0.0/4")
         self.selector = selectors.DefaultSelector()
         self.processes = {}
@@ -77,12 +77,10 @@ class Cluster:
         """Starts a node with the saved state of its last start."""
         self.names = {self.setup.name(other).encode(): other for other in self.nodes}
         home = self.homes[node]
-        environment = dict(os.environ, HOME=home, XDG_STATE_HOME=home, LC_ALL="C.UTF-8")
-        environment |= self.setup.nodes[node].environment
+        variables = dict(HOME=home, XDG_STATE_HOME=home, LC_ALL="C.UTF-8") | self.setup.nodes[node].environment
         *services, command = self.setup.commands(node)
-        with self.network.inside(node):
-            self.processes[node] = [spawn(service, env=environment) for service in services]
-            process = spawn(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.processes[node] = [self.spawn(service, node, variables) for service in services]
+        process = self.spawn(command, node, variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.processes[node].append(process)
         self.partial_lines[node] = b""
         self.selector.register(process.stdout, selectors.EVENT_READ, node)
@@ -113,7 +111,7 @@ class Cluster:
         self.selector.unregister(processes[-1].stdout)
         processes[-1].stdout.close()
 
-    def close(self):
+    def remove_all(self):
         for node in self.processes:
             self.send_signal(node, signal.SIGKILL)
         for node in list(self.processes):
@@ -137,8 +135,7 @@ class Cluster:
 
     def start_command(self, node, command):
         """Starts a command on a node. Pass the result to `finish_command`."""
-        with self.network.inside(node):
-            return spawn(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        return self.spawn(command, node, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def run_command(self, node, command):
         return finish_command(self.start_command(node, command))

@@ -5,22 +5,19 @@
 """
 
 import base64
-import http.client
 import json
 import os
 import re
-import socket
-from contextlib import closing
 from dataclasses import dataclass, field
 
 from tests.lab import DETECTOR_PORT
+from tests.lab.clients import explain, request
 from tests.lab.network import address
 
 # Serf joins through the first nodes, so no fault affects them.
 SEEDS = 3
 NAME_PATTERN = rb"(?P<name>n\d+@\S+)"
 APPLICATION_PORT = 9000
-API_SECONDS_MAX = 10
 
 
 @dataclass
@@ -120,25 +117,12 @@ class Daemon(Setup):
 
     def liveness(self, observer, subject):
         """Returns the result of the failure detector as `explain` shows it, or None."""
-        return json.loads(self.get(observer, f"/v1/members/{self.name(subject)}") or "{}").get("failure_detector")
+        return explain(self.api(observer), self.name(subject)).get("failure_detector")
 
     def datagrams(self, node, result):
         """Returns a counter of the failure detector."""
         pattern = rf'^cluster_failure_detector_datagrams_total{{result="{result}"}} (\d+)'
-        return int(re.search(pattern, self.get(node, "/metrics"), re.MULTILINE)[1])
-
-    def get(self, node, path):
-        """Returns a response of the API, or None. The command line would need one process for each request."""
-        with closing(http.client.HTTPConnection("localhost")) as connection:
-            connection.sock = socket.socket(socket.AF_UNIX)
-            connection.sock.settimeout(API_SECONDS_MAX)
-            try:
-                connection.sock.connect(self.api(node).removeprefix("unix:"))
-                connection.request("GET", path)
-                response = connection.getresponse()
-                return response.read().decode() if response.status == http.client.OK else None
-            except OSError:
-                return None
+        return int(re.search(pattern, request(self.api(node), "/metrics").decode(), re.MULTILINE)[1])
 
 
 class Gossip(Daemon):

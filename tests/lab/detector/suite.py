@@ -2,13 +2,11 @@
 
 import multiprocessing
 import sys
-import tempfile
 import time
-from pathlib import Path
 
 from tests.lab.clock import now
 from tests.lab.detector.cases import CASES
-from tests.lab.detector.cluster import Cluster
+from tests.lab.detector.cluster import DetectorCluster
 from tests.lab.detector.trial import Trial
 from tests.lab.processes import end_with_parent
 
@@ -35,11 +33,7 @@ def run_one(options, setups, case, setup, handle_record):
     end_with_parent()
     began = now()
     log_path = options.results.with_name(f"{options.run}-{case.name}-{setup}.log")
-    with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
-        cluster = Cluster(setups[setup](options, case.size, Path(directory)), log)
-        try:
-            result = Trial(cluster).run(case.scenario)
-        finally:
-            cluster.close()
+    with DetectorCluster(setups[setup], options, case.size, log_path) as cluster:
+        result = Trial(cluster).run(case.scenario)
     record = dict(run=options.run, case=case.name, setup=setup, **result, duration=now() - began, lag=cluster.lag)
     sys.exit(0 if handle_record(options, record, log_path) else 1)

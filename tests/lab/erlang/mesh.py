@@ -14,9 +14,9 @@ from pathlib import Path
 
 from tests.lab import ROOT
 from tests.lab.clock import now
+from tests.lab.cluster import Cluster
 from tests.lab.name_server import QUERY, NameServer
-from tests.lab.network import Network, address, start_delay
-from tests.lab.processes import end_with_parent, spawn
+from tests.lab.network import address, start_delay
 
 HERE = Path(__file__).parent
 REPLY_SECONDS_MAX = 60
@@ -67,23 +67,26 @@ def build(directory, program, package=ROOT / "elixir"):
     (directory / "tls.conf").write_text(f"[{{server, {options}}}, {{client, {options}}}].")
 
 
-class Mesh:
+class Mesh(Cluster):
     """Nodes are numbers from 0. Creating it moves this process into a new network."""
 
-    def __init__(self, variant, directory, log):
-        self.variant, self.directory, self.log = variant, directory, log
+    def __init__(self, variant, built, log_path):
+        """`built` is the directory that `build` has filled."""
+        super().__init__(variant.size + variant.has_dns)
+        self.variant, self.built = variant, built
+        self.log = self.enter_context(log_path.open("w", buffering=1))
+        # The nodes' output goes to the log, so they have to end before it's closed.
+        self.callback(self.end_all)
         self.nodes = range(variant.size)
         self.names = [f"shop@{address(node)}" for node in self.nodes]
-        self.network = Network(variant.size + variant.has_dns)
-        self.dns = NameServer(self.network, variant.size, directory) if variant.has_dns else None
+        self.dns = NameServer(self, variant.size) if variant.has_dns else None
         self.processes, self.replies, self.losses, self.lines = {}, {}, [], []
         self.reports, self.drops = [], []
         self.requests = itertools.count()
         for node, machine in enumerate(self.network.machines):
             machine.run_nft("add table ip lab", "add chain ip lab faults { type filter hook input priority 0; }")
             if not variant.has_fixed_port:
-                with self.network.inside(node):
-                    spawn(["epmd"])
+                self.spawn(["epmd"], node)
         if variant.delay:
             start_delay("tcp,udp", *variant.delay)
             self.network.block("ip protocol { tcp, udp } ip daddr != 224.0.0.0/4")
@@ -100,17 +103,10 @@ class Mesh:
             *flags.split(),
             "-name",
             self.names[node],
-            "-setcookie",
-            "netsplits",
-            "-s",
-            "netsplit_node",
-            "main",
+            *"-setcookie netsplits -s netsplit_node main".split(),
         ]
         pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, bufsize=1)
-        with self.network.inside(node):
-            self.processes[node] = process = subprocess.Popen(
-                command, cwd=self.directory, start_new_session=True, preexec_fn=end_with_parent, **pipes
-            )
+        self.processes[node] = process = self.spawn(command, node, cwd=self.built, **pipes)
         threading.Thread(target=self.read, args=(node, process), daemon=True).start()
         if (reply := self.call(node, self.join_expression(node, kind))) != "true":
             raise RuntimeError(f"{self.names[node]} does not start: {reply}; see {self.log.name}")

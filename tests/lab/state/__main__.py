@@ -22,8 +22,8 @@ def main() -> None:
     random.seed(options.seed)
     for check in [faults.hung_disk, faults.random_stops]:
         print(check.__doc__, flush=True)
-        with Site() as site:
-            check(site, options)
+        with Site(options) as site:
+            check(site)
 
 
 if __name__ == "__main__":

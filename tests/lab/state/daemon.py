@@ -1,15 +1,12 @@
 """A daemon whose disk can be slowed down."""
 
 import json
-import os
-import socket
 import subprocess
-import tempfile
-from contextlib import ExitStack
-from pathlib import Path
 
-from tests.lab.load import SECRET, WAIT_SECONDS_MAX, count_answers, request
-from tests.lab.processes import end, run, spawn
+from tests.lab.clients import count_answers, read_stream, request
+from tests.lab.cluster import Cluster
+from tests.lab.load import SECRET
+from tests.lab.processes import run
 
 HANGS = 1_000_000
 # Each sync takes as many hundredths of a second as the file $SYNC_DELAY has bytes, so a hung one can be released.
@@ -30,23 +27,23 @@ int fdatasync(int fd) { return fsync(fd); }
 """
 
 
-class Site(ExitStack):
-    """A temporary directory, and daemons that end with it."""
+class Site(Cluster):
+    tolerated = (OSError,)
 
-    def __init__(self):
+    def __init__(self, build):
         super().__init__()
-        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        self.build = build
         self.library = self.directory / "slow-sync.so"
         self.daemons = 0
         run("cc", "-shared", "-fPIC", "-x", "c", "-o", self.library, "-", input=SLOW_SYNC)
 
-    def member(self, build, config="", service="web"):
+    def member(self, config="", service="web"):
         """Starts a daemon that joins the first one. Without a service, it's a watcher."""
         host = f"127.0.0.{self.daemons + 1}"
         head = f'cluster = "lab"\nsecret = "{SECRET}"\nfailure_detector.bind = "{host}"\ntopologies.lan.seeds = ["127.0.0.1"]\n'
         if service:
             head += f'node = {{ name = "{service}@{host}", service = "{service}", port = 80 }}\n'
-        return Daemon(self, build, head + config)
+        return Daemon(self, head + config)
 
     def write_list(self, names, topology="list"):
         """Sets the nodes of a topology, and returns its config. Nothing is ever sent to them."""
@@ -67,40 +64,32 @@ class Site(ExitStack):
 
 
 class Daemon:
-    def __init__(self, site, build, config):
+    def __init__(self, site, config):
         site.daemons += 1
         self.site = site
-        self.build = build
+        self.name = f"d{site.daemons}"
         self.port = 9000 + site.daemons
         self.dns_port = 9500 + site.daemons
-        self.home = Path(tempfile.mkdtemp(dir=site.directory))
-        self.api = f"unix:{self.home}/api.sock"
-        self.config = self.home / "etc/cluster.toml"
-
-        self.config.parent.mkdir()
-        self.config.write_text(f'dns = {{ listen = "127.0.0.1:{self.dns_port}", domain = "consul" }}\n{config}')
-        self.config.chmod(0o600)
+        self.delay = site.home(self.name) / "delay"
+        self.config = f'dns = {{ listen = "127.0.0.1:{self.dns_port}", domain = "consul" }}\n{config}'
         self.start()
 
     def start(self):
-        command = [self.build.program, "run", "--config", self.config, "--plugins", self.build.plugins]
-        command += ["--listen", self.api, "--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
-        env = dict(
-            HOME=self.home, XDG_STATE_HOME=self.home, LD_PRELOAD=self.site.library, SYNC_DELAY=self.home / "delay"
-        )
-        self.process = spawn(command, env={**os.environ, **env})
-        self.site.callback(end, self.process)
+        arguments = ["--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
+        variables = dict(LD_PRELOAD=self.site.library, SYNC_DELAY=self.delay)
+        self.process = self.site.start_daemon(self.name, self.site.build, self.config, *arguments, variables=variables)
 
     def stop(self, signal):
         self.process.send_signal(signal)
-        self.process.wait(WAIT_SECONDS_MAX)
+        self.process.wait(self.site.wait_seconds_max)
 
     def set_sync_seconds(self, seconds):
-        with open(self.home / "delay", "a") as file:
+        with open(self.delay, "a") as file:
             file.truncate(round(seconds * 100))
 
     def command(self, *words):
-        return subprocess.run([self.build.program, *words, "--api", self.api], capture_output=True, text=True)
+        command = [self.site.build.program, *words, "--api", self.site.api(self.name)]
+        return subprocess.run(command, capture_output=True, text=True)
 
     def get(self, path):
         return json.loads(request(self.port, path))
@@ -113,8 +102,4 @@ class Daemon:
 
     def stream(self, path):
         """Yields the data of each server-sent event."""
-        with socket.create_connection(("127.0.0.1", self.port), WAIT_SECONDS_MAX) as client:
-            client.sendall(f"GET {path} HTTP/1.0\r\nhost: 127.0.0.1:{self.port}\r\n\r\n".encode())
-            for line in client.makefile():
-                if line.startswith("data: ") and line.endswith("\n"):
-                    yield line.removeprefix("data: ")
+        return (line.decode().removeprefix("data: ") for line in read_stream(self.port, path))

@@ -7,27 +7,26 @@ import time
 from contextlib import suppress
 from signal import SIGKILL, SIGTERM
 
-from tests.lab.load import wait_until
 from tests.lab.state.daemon import HANGS
 
 STOPS = 10
 
 
-def hung_disk(site, build):
+def hung_disk(site):
     """Drains and deaths reach DNS and hooks while the disk hangs, and the commands say that nothing is saved"""
     documents = site.directory / "documents"
-    daemon = site.member(build, hook(documents))
-    drained, killed, _survivor = [site.member(build) for _ in range(3)]
-    wait_until("the instances", lambda: daemon.instances_in_dns() == 4)
+    daemon = site.member(hook(documents))
+    drained, killed, _survivor = [site.member() for _ in range(3)]
+    site.wait_until("the instances", lambda: daemon.instances_in_dns() == 4)
     epoch = daemon.get("/v1/members")["epoch"]
 
     daemon.set_sync_seconds(HANGS)
     drained.command("drain")
-    wait_until("the drain", lambda: daemon.instances_in_dns() == 3)
+    site.wait_until("the drain", lambda: daemon.instances_in_dns() == 3)
     killed.stop(SIGKILL)
-    wait_until("the death", lambda: daemon.instances_in_dns() == 2)
+    site.wait_until("the death", lambda: daemon.instances_in_dns() == 2)
     assert daemon.get("/v1/members")["epoch"] == epoch, "the disk has cost the clients a resync"
-    wait_until("the hook", lambda: replay(read_events(documents)) == daemon.members())
+    site.wait_until("the hook", lambda: replay(read_events(documents)) == daemon.members())
 
     for words, code in [(["attributes", "a=b"], 0), (["drain"], 0), (["drain", "--cancel"], 0), (["hold"], 1)]:
         result = daemon.command(*words)
@@ -36,30 +35,30 @@ def hung_disk(site, build):
     assert "the disk did not respond" in daemon.command("status").stdout
 
     daemon.set_sync_seconds(0)
-    wait_until("the hold to be saved", lambda: daemon.command("hold").returncode == 0)
-    wait_until("the warning", lambda: "disk is slow" in daemon.command("status").stdout)
+    site.wait_until("the hold to be saved", lambda: daemon.command("hold").returncode == 0)
+    site.wait_until("the warning", lambda: "disk is slow" in daemon.command("status").stdout)
     daemon.stop(SIGKILL)
     daemon.start()
-    wait_until("the restored hold", lambda: "maintenance" in daemon.members()["web@127.0.0.1"]["attributes"])
+    site.wait_until("the restored hold", lambda: "maintenance" in daemon.members()["web@127.0.0.1"]["attributes"])
 
 
-def random_stops(site, build):
+def random_stops(site):
     """Whenever a daemon on a slow disk is killed, its client and its hook end up with its members"""
     documents = site.directory / "documents"
-    site.member(build)
+    site.member()
     lasting = ["db@10.1.0.100"]
-    daemon = site.member(build, site.write_list(lasting) + hook(documents), service=None)
+    daemon = site.member(site.write_list(lasting) + hook(documents), service=None)
     events = follow(site, daemon)
 
     def agree():
         members = daemon.members()
         return members.keys() >= set(lasting) and replay(events) == members == replay(read_events(documents))
 
-    wait_until("the first members", agree)
+    site.wait_until("the first members", agree)
     for stop in range(STOPS):
         daemon.set_sync_seconds(random.choice([0.1, 0.4, 1.2]))
         # Members join through the seed and through the list, where `jobs` also come and go.
-        site.member(build)
+        site.member()
         for change in range(random.randint(1, 4)):
             lasting.append(f"db@10.1.{stop}.{change + 1}")
             site.write_list([*lasting, f"jobs@10.2.{stop}.{change + 1}"])
@@ -69,9 +68,9 @@ def random_stops(site, build):
         daemon.start()
         # Otherwise, the next kill may come before the daemon has recovered from this stop.
         if stop % 2 == 0:
-            wait_until(f"the members after stop {stop}", agree)
+            site.wait_until(f"the members after stop {stop}", agree)
 
-    wait_until("the last members", agree)
+    site.wait_until("the last members", agree)
     by_cursor = {}
     for event in events + read_events(documents):
         if event["type"] != "resync":

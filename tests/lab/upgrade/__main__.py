@@ -6,27 +6,33 @@ line of the old version follows the events of each daemon, and that of the other
 
 import argparse
 import json
-import multiprocessing
-import os
 import signal
 import socket
-import socketserver
 import statistics
 import subprocess
 import sys
-import tempfile
-import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
+from types import SimpleNamespace
 
+from tests.lab.clients import request
 from tests.lab.clock import now, repeating
-from tests.lab.haproxy import PROXY_PORT, QUERY, Application, haproxy_recipe, succeeds, wait_until
-from tests.lab.network import Network, address
-from tests.lab.processes import become_root, end, read_lines, spawn
+from tests.lab.cluster import Cluster
+from tests.lab.haproxy import (
+    POLL_SECONDS,
+    PROXY_PORT,
+    QUERY,
+    haproxy_recipe,
+    start_application,
+    start_haproxy,
+    succeeds,
+)
+from tests.lab.network import address
+from tests.lab.processes import become_root, end, in_parallel, read_lines
 
 WATCHER, INSTANCES = 0, (1, 2, 3, 4)
 MACHINES = (WATCHER, *INSTANCES)
@@ -48,25 +54,19 @@ def main():
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS))
     options = parser.parse_args()
     become_root()
-    # With any other start method, the workers wouldn't find the functions of a package's __main__.
-    with multiprocessing.get_context("fork").Pool(len(SETUPS), maxtasksperchild=1) as pool:
-        results = pool.starmap(run, [(options.directory.resolve(), setup) for setup in options.setups], chunksize=1)
+    results = in_parallel(run, [(options.directory.resolve(), setup) for setup in options.setups])
     return 0 if all(results) else 1
 
 
 def run(versions, setup):
     """Returns whether the set-up has passed."""
-    with tempfile.TemporaryDirectory() as directory, (versions / f"{setup}.log").open("wb") as log:
-        site = SETUPS[setup](versions, Path(directory), log)
+    with (versions / f"{setup}.log").open("wb") as log, SETUPS[setup](versions, log) as site:
         try:
             print(f"test {setup} ... ok: {site.exercise()}", flush=True)
             return True
         except (AssertionError, OSError):
             print(f"test {setup} ... FAILED with {site.running}; see {log.name}\n{traceback.format_exc()}", flush=True)
             return False
-        finally:
-            for process in site.processes:
-                end(process)
 
 
 def roll_forward_and_back(site):
@@ -94,14 +94,15 @@ def name(machine):
     return f"web@{address(machine)}"
 
 
-class FixedList:
+class FixedList(Cluster):
     """Daemons next to applications that keep running."""
 
     discovery = f'{TOPOLOGY}\nstrategy = "epmd"\nconfig.hosts = {json.dumps([*map(name, INSTANCES)])}'
+    poll_seconds = POLL_SECONDS
 
-    def __init__(self, versions, directory, log):
-        self.versions, self.directory, self.log = versions, directory, log
-        self.network, self.processes, self.daemons, self.deaths = Network(len(MACHINES)), [], {}, []
+    def __init__(self, versions, log):
+        super().__init__(len(MACHINES), output=log)
+        self.versions, self.daemons, self.deaths = versions, {}, []
         self.running, self.restarting = dict.fromkeys(MACHINES, "old"), None
         # For each machine, its events with their times, and the process that follows them.
         self.events, self.followers = {}, {}
@@ -116,22 +117,19 @@ class FixedList:
         for machine in MACHINES:
             self.start(machine)
         self.wait_complete()
-        (config := self.directory / "haproxy.cfg").write_text(haproxy_recipe())
-        self.spawn(WATCHER, ["haproxy", "-db", "-f", config])
-        with self.network.inside(WATCHER):
-            wait_until("HAProxy", lambda: succeeds(PROXY_PORT))
+        start_haproxy(self, PROXY_PORT, haproxy_recipe())
 
     @contextmanager
     def load(self):
         """Yields a list that receives the start, the end and the success of each request."""
         requests = []
 
-        def request():
+        def send():
             start, is_ok = now(), succeeds(PROXY_PORT, timeout=10)
             requests.append((start, now(), is_ok))
 
         with ThreadPoolExecutor(64, initializer=self.network.machines[WATCHER].enter) as pool:
-            with repeating(lambda: pool.submit(request), REQUEST_SECONDS):
+            with repeating(lambda: pool.submit(send), REQUEST_SECONDS):
                 yield requests
 
     def roll(self, machines, version):
@@ -169,7 +167,7 @@ class FixedList:
             with self.network.isolated(victim):
                 died = now()
                 self.daemons[victim].send_signal(signal.SIGSTOP)
-                wait_until(
+                self.wait_until(
                     "the reports of a death", lambda: all(name(victim) in self.losses(it, died) for it in survivors)
                 )
                 reported = max(self.losses(it, died)[name(victim)] for it in survivors)
@@ -222,15 +220,14 @@ class FixedList:
             return up == set(map(name, INSTANCES)) and not result.get("unconfirmed") and not result.get("unwatched")
 
         for machine in MACHINES:
-            wait_until(f"all instances at machine {machine}", lambda: is_complete(machine))
+            self.wait_until(f"all instances at machine {machine}", lambda: is_complete(machine))
             if machine not in self.followers:
-                self.followers[machine] = self.spawn(
-                    machine, self.client(machine, "old", "events", "--follow", "--json"), subprocess.PIPE
-                )
+                follow = self.client(machine, "old", "events", "--follow", "--json")
+                self.followers[machine] = self.spawn(follow, machine, stdout=subprocess.PIPE)
                 self.events[machine] = read_lines(self.followers[machine])
             result = self.members(machine)
             position = (result["epoch"], result["revision"])
-            wait_until(f"the events of machine {machine}", lambda: self.has_followed(machine, *position))
+            self.wait_until(f"the events of machine {machine}", lambda: self.has_followed(machine, *position))
 
     def has_followed(self, machine, epoch, revision):
         last = [json.loads(line) for _, line in self.events[machine][-1:]]
@@ -238,23 +235,17 @@ class FixedList:
 
     def members(self, machine):
         command = self.client(machine, OTHER[self.running[machine]], "members", "--json")
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=self.log).stdout or "{}")
+        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=self.output).stdout or "{}")
 
     def command(self, machine, *arguments):
-        process = self.spawn(machine, self.client(machine, OTHER[self.running[machine]], *arguments))
+        process = self.spawn(self.client(machine, OTHER[self.running[machine]], *arguments), machine)
         assert process.wait() == 0, f"machine {machine} refuses {arguments}"
 
     def client(self, machine, version, *arguments):
         return [self.versions / version / "cluster-host", *arguments, "--api", self.api(machine)]
 
-    def api(self, machine):
-        return f"unix:{self.directory}/{machine}.sock"
-
     def prepare(self, machine):
-        with self.network.inside(machine):
-            server = socketserver.ThreadingTCPServer(("", 8080), Application)
-        server.daemon_threads = True
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        start_application(self, machine)
 
     def node(self, machine):
         return 'node = { service = "web", port = 8080, check.http = "/" }'
@@ -263,19 +254,11 @@ class FixedList:
         role = self.node(machine)
         if machine == WATCHER:
             role = 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'
-        config, installed = self.directory / f"{machine}.toml", self.versions / self.running[machine]
-        config.write_text(f'secret = "{SECRET}"\n{role}\n{self.discovery}')
-        command = [installed / "cluster-host", "run", "--config", config, "--plugins", installed / "plugins"]
-        self.daemons[machine] = self.spawn(
-            machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory / f"state-{machine}"
-        )
-
-    def spawn(self, machine, command, output=None, **variables):
-        with self.network.inside(machine):
-            self.processes.append(
-                spawn(command, env=os.environ | variables, stdout=output or self.log, stderr=self.log)
-            )
-        return self.processes[-1]
+        config = f'secret = "{SECRET}"\n{role}\n{self.discovery}'
+        installed = self.versions / self.running[machine]
+        build = SimpleNamespace(program=installed / "cluster-host", plugins=installed / "plugins")
+        variables = dict(STATE_DIRECTORY=self.home(machine) / "state")
+        self.daemons[machine] = self.start_daemon(machine, build, config, machine=machine, variables=variables)
 
 
 class Seeds(FixedList):
@@ -302,7 +285,8 @@ class Maintenance(Seeds):
 
     def exercise(self):
         self.form()
-        self.hold_service(1, "backup")
+        # `hold --instance` only finds a daemon at its default socket.
+        request(self.api(1), "/v1/node", {"hold": "backup"}, "PATCH", seconds=None)
         self.command(2, "drain")
         self.command(3, "attributes", "tags=canary")
         self.command(4, "hold", "--reason", "disk")
@@ -320,15 +304,6 @@ class Maintenance(Seeds):
         role = json.dumps(["true" if machine == self.PRIMARY else "false"])
         return f'node = {{ service = "web", port = 8080, check.http = "/", roles.primary.exec = {role} }}'
 
-    def hold_service(self, machine, reason):
-        """`hold --instance` only finds a daemon at its default socket."""
-        body = json.dumps({"hold": reason})
-        head = f"PATCH /v1/node HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: {len(body)}"
-        with socket.socket(socket.AF_UNIX) as client:
-            client.connect(self.api(machine).removeprefix("unix:"))
-            client.sendall(f"{head}\r\n\r\n{body}".encode())
-            assert client.recv(512).startswith(b"HTTP/1.0 200"), f"machine {machine} refuses the hold"
-
     def wait_expected(self):
         def is_expected(machine):
             time.sleep(0.1)
@@ -340,7 +315,7 @@ class Maintenance(Seeds):
             return shown == self.EXPECTED and not result.get("unconfirmed")
 
         for machine in MACHINES:
-            wait_until(f"the holds, the drain and the role at machine {machine}", lambda: is_expected(machine))
+            self.wait_until(f"the holds, the drain and the role at machine {machine}", lambda: is_expected(machine))
 
 
 class Elixir(FixedList):
@@ -352,14 +327,14 @@ class Elixir(FixedList):
 
     def prepare(self, machine):
         # An epmd that Erlang starts would outlive the test.
-        self.spawn(machine, ["epmd"])
+        self.spawn(["epmd"], machine)
 
     def wait_complete(self):
         """Also waits for the Erlang connections, because a member that isn't dialed can be up without one."""
         super().wait_complete()
         for machine in INSTANCES:
             others = {name(other) for other in INSTANCES if other != machine}
-            wait_until(f"the connections of machine {machine}", lambda: self.connected_nodes(machine) == others)
+            self.wait_until(f"the connections of machine {machine}", lambda: self.connected_nodes(machine) == others)
 
     def connected_nodes(self, machine):
         with self.network.inside(machine), closing(HTTPConnection("127.0.0.1", 8080, timeout=10)) as connection:
@@ -382,9 +357,7 @@ class Elixir(FixedList):
         program = self.versions / (OTHER[version] if is_mixed else version) / "package/priv/cluster-host"
         options = f"""[program: "{program}", api: [listen: "{self.api(machine)}"], {self.package_discovery},
             node: [attributes: [service: "web"], addresses: ["{address(machine)}:8080"]]]"""
-        self.daemons[machine] = self.spawn(
-            machine,
-            [self.versions / version / "release/bin/shop", "start"],
+        variables = dict(
             SHOP_CLUSTER=options,
             RELEASE_DISTRIBUTION="name",
             RELEASE_NODE=name(machine),
@@ -392,6 +365,8 @@ class Elixir(FixedList):
             RELEASE_MODE="interactive",
             ERL_FLAGS="-start_epmd false",
         )
+        self.home(machine).mkdir(exist_ok=True)
+        self.daemons[machine] = self.spawn([self.versions / version / "release/bin/shop", "start"], machine, variables)
 
 
 class ElixirSeeds(Elixir, Seeds):
