@@ -15,7 +15,8 @@ use std::{
 use cluster_core::{
     Backoff, Membership, Node, Now, Report, TopologyName, View,
     membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, Outcome, TopologySpec,
+        ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, Outcome,
+        TopologySpec,
     },
 };
 
@@ -44,8 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         name: "tcp".into(),
         uses_addresses: true,
         disconnects_dead_nodes: false,
-        keeps_unreachable: false,
-        ends_with_node: false,
+        lifetime: ConnectionLifetime::Machine,
         is_erlang: false,
         uses_attributes: Vec::new(),
         connections_persist: false,

@@ -14,8 +14,8 @@ mod interface;
 pub use self::{
     connection::STABLE_AFTER,
     interface::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
-        UNKNOWN_MAX, UNMANAGED_MAX,
+        ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
+        OperationId, Outcome, UNKNOWN_MAX, UNMANAGED_MAX,
     },
 };
 pub(crate) use self::{

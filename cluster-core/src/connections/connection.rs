@@ -28,7 +28,7 @@ use std::{
 
 use cluster_types::{Now, Reason, ReasonCode, internal::later};
 
-use super::interface::{ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
+use super::interface::{ConnectionLifetime, ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
 use crate::{
     explanation::{Attempt, ConnectionDetails},
     member::{ConnectionState, MemberTopology},
@@ -72,7 +72,7 @@ pub(crate) enum Sighting {
 
 /// Why an existing connection doesn't count: its machine was unreachable, and a dead machine closes no connection.
 ///
-/// We normally settle this by closing the connection. If the connector [keeps](ConnectorSpec::keeps_unreachable) it, the
+/// We normally settle this by closing the connection. If the connector [keeps](ConnectionLifetime::Member) it, the
 /// doubt lasts until the same incarnation answers, the connection ends, or [`DOUBT_MAX`] has passed. Just any answer
 /// isn't enough, because it may come from another machine, as in a replaced pod.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Doubt {
             incarnation,
             until: later(context.now.instant, DOUBT_MAX),
             reason: ReasonCode::ConnectionLost.because(reason),
-            must_close: !context.spec.keeps_unreachable,
+            must_close: context.spec.lifetime != ConnectionLifetime::Member,
         }
     }
 }
@@ -157,6 +157,12 @@ pub(super) struct Context<'a> {
     pub(super) random: &'a mut fastrand::Rng,
     pub(super) now: Now,
     pub(super) change: Option<ConnectionChange>,
+}
+
+impl Context<'_> {
+    fn ends_with_node(&self) -> bool {
+        self.spec.lifetime == ConnectionLifetime::Node
+    }
 }
 
 /// Where a connection belongs in its connector's queues and sets. The keys are derived from the state, so the indexes
@@ -337,8 +343,8 @@ impl Connection {
         let was_unreachable = self.is_unreachable();
         self.sighting = sighting;
         // A node can restart so quickly that the failure detector never misses it.
-        let has_outlived_node = context.spec.ends_with_node && recovery == Recovery::Started;
-        if context.spec.keeps_unreachable {
+        let has_outlived_node = context.ends_with_node() && recovery == Recovery::Started;
+        if context.spec.lifetime == ConnectionLifetime::Member {
             self.update_doubt(context);
         } else if has_outlived_node || (self.is_unreachable() && !was_unreachable) {
             self.handle_outage(context);
@@ -463,7 +469,7 @@ impl Connection {
                     Some(ConnectionChange { reason: Some(reason), has_failed, has_handshake: false });
             }
             (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
-                Outcome::Done if self.is_presumed_dead() && !context.spec.ends_with_node => {
+                Outcome::Done if self.is_presumed_dead() && !context.ends_with_node() => {
                     self.handle_down(
                         &"it was disconnected because its machine was unreachable".into(),
                         context,
@@ -585,12 +591,12 @@ impl Connection {
 
         match self.state {
             State::Connecting if must_end => self.abort(now),
-            State::Connecting if context.spec.ends_with_node && self.is_unreachable() => self.abort(now),
+            State::Connecting if context.ends_with_node() && self.is_unreachable() => self.abort(now),
             // The new address may well work, so don't sit out the old one's backoff.
             State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
             State::Up if must_end => {
                 // A node that leaves is removed in the same step, and its connection can't wait for our drain to end.
-                if context.spec.ends_with_node && is_unwanted {
+                if context.ends_with_node() && is_unwanted {
                     self.doubt = Some(Doubt::new(None, context));
                 }
                 self.state = State::Disconnecting { due: now.instant };

@@ -40,12 +40,8 @@ pub struct ConnectorSpec {
     /// Whether it can find out that a node's machine is dead, and close the connection then. It's asked to do so for
     /// as long as a node that its sources have dropped stays connected.
     pub disconnects_dead_nodes: bool,
-    /// Whether a connection stays open when the failure detector can't reach its machine. Erlang needs this, because
-    /// `global` reacts to one closed connection by closing others.
-    pub keeps_unreachable: bool,
-    /// Whether a connection lasts only while the same incarnation of its node answers the failure detector. That's for
-    /// connectors that may never notice by themselves that a node has exited.
-    pub ends_with_node: bool,
+    /// What makes the membership close a connection.
+    pub lifetime: ConnectionLifetime,
     /// Whether it makes Erlang connections. It then leaves out the nodes that take none, unless a source lists them.
     pub is_erlang: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
@@ -57,6 +53,19 @@ pub struct ConnectorSpec {
     pub retry: Backoff,
     /// How often to ask for the list of connections, which makes up for lost events. At least 1 s, or `None` for never.
     pub list_interval: Option<Duration>,
+}
+
+/// When the membership closes a connection. Each variant includes the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionLifetime {
+    /// When its member is removed. Erlang needs connections to survive an outage, because `global` reacts to one closed
+    /// connection by closing others.
+    Member,
+    /// When the failure detector can't reach the member's machine.
+    Machine,
+    /// When the node leaves, exits, freezes or restarts. It's dialed only while it answers. That's for connectors that
+    /// may never notice by themselves that a node has exited.
+    Node,
 }
 
 /// An event from a connector.

@@ -11,8 +11,8 @@ use crate::{
     Liveness::{self, Frozen, Stopped, Unreachable},
     Membership, Node, NodeName, Now, Observation, Report, Scope, ServiceQuery, Snapshot, TopologyName, View,
     membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent, SeedStatus, TestedHosts,
-        TopologySpec,
+        ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent,
+        SeedStatus, TestedHosts, TopologySpec,
     },
 };
 
@@ -102,8 +102,7 @@ impl Daemon {
             uses_attributes: Vec::new(),
             connections_persist: false,
             disconnects_dead_nodes: false,
-            keeps_unreachable: false,
-            ends_with_node: false,
+            lifetime: ConnectionLifetime::Machine,
             is_erlang: connector == "erlang",
             dials_max: 16,
             deadline: Duration::from_secs(5),

@@ -22,7 +22,7 @@ pub use self::{
     plugin::{ResolvedPlugin, Surroundings},
     secret::{UNPROTECTED, secrets_config},
     seeds::{Seeds, split_seeds},
-    topology::{ConnectionLifetime, DesiredConnector, DesiredTopology},
+    topology::{DesiredConnector, DesiredTopology},
 };
 use crate::{
     check::HealthCheck,

@@ -40,6 +40,7 @@ mod runtime_thread;
 mod status;
 mod writer;
 
+pub use cluster_core::membership::ConnectionLifetime;
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
@@ -53,9 +54,9 @@ pub use self::{
     counters::{Counters, Tally},
     demand::Demand,
     desired::{
-        ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-        DisconnectAfter, ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange,
-        UNPROTECTED, secrets_config, split_seeds,
+        DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions, DisconnectAfter,
+        ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange, UNPROTECTED,
+        secrets_config, split_seeds,
     },
     driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},

@@ -13,8 +13,8 @@ use cluster_types::{
 
 use super::{
     super::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership, MembershipOptions, Outcome,
-        TopologySpec,
+        ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership,
+        MembershipOptions, Outcome, TopologySpec,
     },
     script::{self, name, node, nodes, short},
 };
@@ -122,8 +122,11 @@ impl Scenario {
                 name: "connector".into(),
                 uses_addresses: self.connect == Connect::Tcp,
                 connections_persist: matches!(self.connect, Connect::Beam | Connect::Exec),
-                keeps_unreachable: self.connect == Connect::Beam,
-                ends_with_node: false,
+                lifetime: if self.connect == Connect::Beam {
+                    ConnectionLifetime::Member
+                } else {
+                    ConnectionLifetime::Machine
+                },
                 is_erlang: self.connect == Connect::Beam,
                 disconnects_dead_nodes: self.connect == Connect::Beam,
                 uses_attributes: Vec::from_iter((self.connect == Connect::Keyed).then(|| "zone".to_owned())),

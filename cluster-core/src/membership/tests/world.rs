@@ -13,8 +13,8 @@ use imbl::OrdMap;
 
 use super::{
     super::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership, MembershipOptions, OperationId,
-        PrunePolicy, TopologySpec,
+        ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership,
+        MembershipOptions, OperationId, PrunePolicy, TopologySpec,
     },
     rules,
     script::{self, ERL, Op, TCP, name, node, nodes, short},
@@ -99,8 +99,7 @@ impl World {
                 uses_addresses: id == TCP,
                 connections_persist: id == ERL,
                 disconnects_dead_nodes: false,
-                keeps_unreachable: id == ERL,
-                ends_with_node: false,
+                lifetime: if id == ERL { ConnectionLifetime::Member } else { ConnectionLifetime::Machine },
                 is_erlang: false,
                 uses_attributes: Vec::new(),
                 dials_max: DIALS_MAX,

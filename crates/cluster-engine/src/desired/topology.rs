@@ -4,7 +4,7 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use cluster_core::{
     Address, Allow, Backoff, TopologyName,
-    membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
+    membership::{ConnectionLifetime, ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
 use serde_json::Value;
@@ -68,29 +68,6 @@ pub struct DesiredConnector {
     pub retry: Backoff,
     /// How often to ask for the list of connections, or `None` for never.
     pub list_interval: Option<Duration>,
-}
-
-/// When the engine closes a connection. Each variant includes the earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConnectionLifetime {
-    /// When its member is removed.
-    Member,
-    /// When the member's machine becomes unreachable.
-    Machine,
-    /// When the node leaves, exits, freezes or restarts. It's dialed only while it answers.
-    Node,
-}
-
-impl ConnectionLifetime {
-    /// Returns the lifetime of the connections that a plugin's connector makes.
-    fn of(connector: &ResolvedPlugin) -> Self {
-        // A plugin that hasn't described itself may be one for which closing a connection does harm.
-        let is_declared = connector.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable);
-        // One that can't know what kind of connections it makes leaves that to an option.
-        let is_configured = connector.config.get("keep_unreachable") == Some(&Value::Bool(true));
-
-        if is_declared || is_configured { Self::Member } else { Self::Machine }
-    }
 }
 
 impl DesiredTopology {
@@ -189,7 +166,7 @@ impl DesiredConnector {
         Self {
             topologies: vec![topology.clone()],
             identity: Identity::new(topology.clone()),
-            lifetime: ConnectionLifetime::of(&plugin),
+            lifetime: lifetime_of(&plugin),
             is_guarded: false,
             is_erlang: plugin.offer.as_ref().is_some_and(|offer| offer.is_erlang),
             dials_max: Self::DIALS_MAX_DEFAULT,
@@ -210,8 +187,7 @@ impl DesiredConnector {
             uses_attributes: offer.map(|it| it.uses_attributes.clone()).unwrap_or_default(),
             connections_persist: offer.is_some_and(|it| it.connections_persist),
             disconnects_dead_nodes: offer.is_some_and(|it| it.disconnects_dead_nodes),
-            keeps_unreachable: self.lifetime == ConnectionLifetime::Member,
-            ends_with_node: self.lifetime == ConnectionLifetime::Node,
+            lifetime: self.lifetime,
             is_erlang: self.is_erlang,
             dials_max: self.dials_max.get(),
             deadline: self.deadline,
@@ -225,4 +201,14 @@ impl DesiredConnector {
     pub(crate) fn attaches(&self) -> bool {
         self.plugin.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
     }
+}
+
+/// Returns the lifetime of the connections that a plugin's connector makes.
+fn lifetime_of(connector: &ResolvedPlugin) -> ConnectionLifetime {
+    // A plugin that hasn't described itself may be one for which closing a connection does harm.
+    let is_declared = connector.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable);
+    // One that can't know what kind of connections it makes leaves that to an option.
+    let is_configured = connector.config.get("keep_unreachable") == Some(&Value::Bool(true));
+
+    if is_declared || is_configured { ConnectionLifetime::Member } else { ConnectionLifetime::Machine }
 }
