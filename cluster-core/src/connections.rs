@@ -10,6 +10,8 @@
 mod connection;
 mod connector;
 mod interface;
+mod state;
+mod target;
 
 pub use self::{
     connection::STABLE_AFTER,

@@ -28,7 +28,11 @@ use std::{
 
 use cluster_types::{Now, Reason, ReasonCode, internal::later};
 
-use super::interface::{ConnectionLifetime, ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
+use super::{
+    interface::{ConnectionLifetime, ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX},
+    state::{Downtime, MaybeDead, State},
+    target::Target,
+};
 use crate::{
     explanation::{Attempt, ConnectionDetails},
     member::{ConnectionState, MemberTopology},
@@ -40,9 +44,6 @@ use crate::{
 /// default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
 /// Connections that [persist](ConnectorSpec::connections_persist) are not damped: they follow a handshake.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
-/// How long a connection to a dead machine can survive. With the default `net_ticktime`, Erlang gives up within 75 s,
-/// so one that lasts longer has a live node at the other end.
-const DOUBT_MAX: Duration = Duration::from_secs(75);
 /// Time between two checks of a dropped node's machine. It adds to the failover time if the machine dies after the drop.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How many attempts `explain` shows: enough to spot a pattern, without using much memory per node.
@@ -68,33 +69,6 @@ pub(crate) enum Sighting {
     Answers(u64),
     /// This incarnation's machine can't be reached.
     Unreachable(u64),
-}
-
-/// Why an existing connection doesn't count: its machine was unreachable, and a dead machine closes no connection.
-///
-/// We normally settle this by closing the connection. If the connector [keeps](ConnectionLifetime::Member) it, the
-/// doubt lasts until the same incarnation answers, the connection ends, or [`DOUBT_MAX`] has passed. Just any answer
-/// isn't enough, because it may come from another machine, as in a replaced pod.
-#[derive(Debug)]
-struct Doubt {
-    /// The incarnation that had the connection. It is `None` if no answer can settle the doubt.
-    incarnation: Option<u64>,
-    until: Instant,
-    reason: Reason,
-    /// Whether we close the connection, rather than wait for the doubt to end.
-    must_close: bool,
-}
-
-impl Doubt {
-    fn new(incarnation: Option<u64>, context: &Context<'_>) -> Self {
-        let reason = "its connection dates from before its machine was unreachable, and may be dead";
-        Self {
-            incarnation,
-            until: later(context.now.instant, DOUBT_MAX),
-            reason: ReasonCode::ConnectionLost.because(reason),
-            must_close: context.spec.lifetime != ConnectionLifetime::Member,
-        }
-    }
 }
 
 /// Whether the topologies of a connector want a connection to a node. Each variant allows more than the last.
@@ -160,6 +134,10 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    fn maybe_dead(&self, incarnation: Option<u64>) -> MaybeDead {
+        MaybeDead::new(incarnation, self.spec.lifetime, self.now.instant)
+    }
+
     fn ends_with_node(&self) -> bool {
         self.spec.lifetime == ConnectionLifetime::Node
     }
@@ -199,51 +177,22 @@ pub(crate) struct Connection {
     in_flight: Option<(OperationId, OperationKind)>,
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
-    doubt: Option<Doubt>,
     /// The failure detector's last result, so that each outage closes the connection only once.
     sighting: Option<Sighting>,
-    /// Whether an outage has ended the last connection. The application may be fine while its daemon stays silent, as
-    /// behind a blocked port, so we owe it attempts that don't wait for a heartbeat.
-    is_owed: bool,
     /// When to check the node's machine next. It's `None` unless the node is [dropped](Demand::is_dropped).
     check_at: Option<Instant>,
     /// Failures and flaps since the last stable connection: the backoff's exponent.
     failures: u32,
-    addresses: Arc<[String]>,
-    /// The addresses last dialed, which reveal that a node has moved. An inbound connection has none.
-    dialled: Option<Arc<[String]>>,
-    /// Whether an attribute that the connector uses has changed since the last attempt began. This counts as a move.
-    has_new_attributes: bool,
+    target: Target,
     /// Time of the last transition between up and down, to detect flaps and outdated lists.
     last_transition: Option<Instant>,
-    /// When the running connector saw the current outage begin. A silent node's removal is timed from here.
-    down_since: Option<Now>,
     /// See [`Demand::lease`].
     lease: Duration,
-    /// When the connection was lost, unless the node has recovered since.
-    lost_at: Option<Instant>,
     /// When [`Connection::shown`] last changed.
     since: SystemTime,
     /// Why the connection is not shown as up.
     reason: Option<Reason>,
     attempts: VecDeque<Attempt>,
-}
-
-/// The table at the top of this file has the transitions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// There is no connection. If a topology wants one, an attempt starts at `due`.
-    Down { due: Instant },
-    /// An attempt has been due since `due`, but is waiting for the node's next heartbeat.
-    AwaitingHeartbeat { due: Instant },
-    /// An attempt is in flight.
-    Connecting,
-    /// The connection exists.
-    Up,
-    /// The connection exists, and we'll ask the connector to close it at `due`.
-    Disconnecting { due: Instant },
-    /// The connection existed when its connector stopped, or if it `is_restored`, when the daemon stopped.
-    Unknown { until: Instant, is_restored: bool },
 }
 
 /// Whether the connector may close a connection. One that someone else opened, such as a remote shell, must stay.
@@ -261,23 +210,17 @@ impl Connection {
     /// Creates a connection that is down, and that no topology wants yet.
     pub(super) fn new(now: Now) -> Self {
         Self {
-            state: State::Down { due: now.instant },
+            state: State::Down { due: now.instant, downtime: Downtime::default() },
             wanted: Wanted::No,
             ownership: Ownership::Unmanaged,
             in_flight: None,
             is_damped: false,
-            doubt: None,
             sighting: None,
-            is_owed: false,
             check_at: None,
             failures: 0,
-            addresses: Arc::default(),
-            dialled: None,
-            has_new_attributes: false,
+            target: Target::default(),
             last_transition: None,
-            down_since: None,
             lease: Duration::ZERO,
-            lost_at: None,
             since: now.wall,
             reason: None,
             attempts: VecDeque::new(),
@@ -297,7 +240,8 @@ impl Connection {
             self.reason = saved.reason.clone().filter(is_own);
             // We know that it's down. If it were merely unknown, an isolated daemon would think that it has contact again.
             if self.reason.is_some() {
-                self.down_since = Some(context.now);
+                let downtime = Downtime { since: Some(context.now), ..Downtime::default() };
+                self.state = State::Down { due: context.now.instant, downtime };
             }
             // Its next attempt is a retry, which must not hold up the members that were connected.
             if self.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectFailed) {
@@ -306,12 +250,16 @@ impl Connection {
         } else if context.spec.connections_persist {
             // The connection has probably outlived the daemon, so it counts as up until the connector says otherwise.
             let until = later(context.now.instant, UNKNOWN_MAX);
-            self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
+            self.state = State::Unknown {
+                until,
+                is_restored: saved.connection == ConnectionState::Up,
+                maybe_dead: None,
+            };
             self.since = saved.since;
 
-            // Only a doubt gives a connection that is up this reason. Which incarnation had the connection isn't saved.
+            // Only a connection that may be dead is up with this reason. Which incarnation had the connection isn't saved.
             if saved.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectionLost) {
-                self.doubt = Some(Doubt::new(None, context));
+                self.state.set_maybe_dead(Some(context.maybe_dead(None)));
             }
         } else {
             self.reason =
@@ -335,17 +283,14 @@ impl Connection {
             self.check_at = None;
             self.in_flight.take_if(|(_, kind)| *kind == OperationKind::DisconnectIfDead);
         }
-        // If nothing has changed, keep sharing the allocation with `dialled`.
-        if self.addresses != addresses {
-            self.addresses = addresses;
-        }
+        self.target.set_addresses(addresses);
 
         let was_unreachable = self.is_unreachable();
         self.sighting = sighting;
         // A node can restart so quickly that the failure detector never misses it.
         let has_outlived_node = context.ends_with_node() && recovery == Recovery::Started;
         if context.spec.lifetime == ConnectionLifetime::Member {
-            self.update_doubt(context);
+            self.update_maybe_dead(context);
         } else if has_outlived_node || (self.is_unreachable() && !was_unreachable) {
             self.handle_outage(context);
         }
@@ -356,19 +301,21 @@ impl Connection {
         if recovery != Recovery::None {
             match self.state {
                 // The backoff was earned while the node was down, so it no longer applies.
-                State::Down { .. } => {
-                    self.state = State::Down { due: now.instant };
+                State::Down { downtime, .. } => {
+                    self.state = State::Down { due: now.instant, downtime };
                     self.failures = 0;
                 }
                 // The attempt may be stuck on retransmitting a packet that was lost while the node was down.
-                State::Connecting => self.abort(now),
+                State::Connecting { .. } => self.abort(now),
                 // The old connection is all that stands in the way of a new one.
-                State::Disconnecting { .. } if self.is_presumed_dead() => {
-                    self.state = State::Disconnecting { due: now.instant };
+                State::Disconnecting { maybe_dead, .. } if self.is_presumed_dead() => {
+                    self.state = State::Disconnecting { due: now.instant, maybe_dead };
                 }
                 _ => {}
             }
-            self.lost_at = None;
+            if let Some(downtime) = self.state.downtime_mut() {
+                downtime.lost_at = None;
+            }
         }
         if recovery >= Recovery::Ready {
             self.set_stable(now);
@@ -376,17 +323,14 @@ impl Connection {
     }
 
     /// Tracks whether a connection that stays open during an outage can be trusted.
-    fn update_doubt(&mut self, context: &Context<'_>) {
+    fn update_maybe_dead(&mut self, context: &Context<'_>) {
         match self.sighting {
-            Some(Sighting::Unreachable(incarnation)) if self.is_up() => {
-                self.doubt = Some(Doubt::new(Some(incarnation), context));
+            Some(Sighting::Unreachable(incarnation)) if self.state.exists() => {
+                self.state.set_maybe_dead(Some(context.maybe_dead(Some(incarnation))));
             }
             Some(Sighting::Answers(incarnation)) => {
-                // The same incarnation settles the doubt. Once another one answers, only the connection itself can.
-                self.doubt.take_if(|doubt| doubt.incarnation == Some(incarnation));
-                if let Some(doubt) = &mut self.doubt {
-                    doubt.incarnation = None;
-                }
+                let mark = self.state.maybe_dead().and_then(|mark| mark.after_answer(incarnation));
+                self.state.set_maybe_dead(mark);
             }
             _ => {}
         }
@@ -400,17 +344,15 @@ impl Connection {
         }
 
         // An attempt in flight counts too: it may have reached the machine just before it died.
-        if self.is_up() || self.state == State::Connecting {
-            self.doubt = Some(Doubt::new(None, context));
-        }
-        if self.is_up() {
+        self.state.set_maybe_dead(Some(context.maybe_dead(None)));
+        if self.state.exists() {
             // Any other operation is probably stuck on the dead machine, and would hold up the disconnect.
             self.in_flight.take_if(|(_, kind)| *kind != OperationKind::Disconnect);
         }
     }
 
     pub(super) fn handle_new_attributes(&mut self) {
-        self.has_new_attributes = true;
+        self.target.handle_new_attributes();
     }
 
     /// Starts the operation that is due, and returns its kind. `has_heartbeat` tells whether a heartbeat has arrived
@@ -421,17 +363,16 @@ impl Connection {
         has_heartbeat: impl Fn(Instant) -> bool,
     ) -> Option<OperationKind> {
         let kind = match self.state {
-            State::Down { due } if !self.is_allowed(due, has_heartbeat) => {
-                self.state = State::AwaitingHeartbeat { due };
+            State::Down { due, downtime } if !self.is_allowed(due, downtime, has_heartbeat) => {
+                self.state = State::AwaitingHeartbeat { due, downtime };
                 return None;
             }
-            State::Down { .. } => {
-                self.state = State::Connecting;
-                self.dialled = Some(Arc::clone(&self.addresses));
-                self.has_new_attributes = false;
+            State::Down { downtime, .. } => {
+                self.state = State::Connecting { downtime, maybe_dead: None };
+                self.target.handle_attempt();
                 OperationKind::Connect
             }
-            State::Up => OperationKind::DisconnectIfDead,
+            State::Up { .. } => OperationKind::DisconnectIfDead,
             // Of the other states, only `Disconnecting` is ever due.
             _ => OperationKind::Disconnect,
         };
@@ -442,10 +383,10 @@ impl Connection {
 
     /// Reschedules an attempt that was waiting for a heartbeat, if one has arrived.
     pub(super) fn resume(&mut self, has_heartbeat: impl Fn(Instant) -> bool) {
-        if let State::AwaitingHeartbeat { due } = self.state
-            && self.is_allowed(due, has_heartbeat)
+        if let State::AwaitingHeartbeat { due, downtime } = self.state
+            && self.is_allowed(due, downtime, has_heartbeat)
         {
-            self.state = State::Down { due };
+            self.state = State::Down { due, downtime };
         }
     }
 
@@ -456,51 +397,52 @@ impl Connection {
             (Some(OperationKind::DisconnectIfDead), ..) => {
                 self.check_at = Some(later(context.now.instant, CHECK_INTERVAL));
             }
-            (_, State::Connecting, Outcome::Done) => self.handle_up(context),
+            (_, State::Connecting { .. }, Outcome::Done) => self.handle_up(context),
             // The connector itself is out of order, so the failure says nothing about the node.
-            (_, State::Connecting, _) if !context.is_available => self.abort(context.now),
-            (_, State::Connecting, Outcome::Failed(reason) | Outcome::Retained(reason)) => {
+            (_, State::Connecting { .. }, _) if !context.is_available => self.abort(context.now),
+            (_, State::Connecting { downtime, .. }, Outcome::Failed(reason) | Outcome::Retained(reason)) => {
                 let reason = reason.with_code(ReasonCode::ConnectFailed);
                 let due = self.fail(&reason, context);
                 // Retries go on forever, so only the first failure and a new reason deserve an event.
                 let has_failed = self.failures == 1 || self.reason.as_ref() != Some(&reason);
-                self.set_down(&reason, due, context.now);
+                self.set_down(&reason, due, downtime, context.now);
                 context.change =
                     Some(ConnectionChange { reason: Some(reason), has_failed, has_handshake: false });
             }
-            (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
-                Outcome::Done if self.is_presumed_dead() && !context.ends_with_node() => {
-                    self.handle_down(
-                        &"it was disconnected because its machine was unreachable".into(),
-                        context,
-                    );
-                }
-                Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
-                // The machine is back. A command that fails because there's nothing left to close must not keep it out.
-                Outcome::Failed(reason)
-                    if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialled() =>
-                {
-                    self.handle_down(&reason, context);
-                }
-                Outcome::Failed(reason) => {
-                    self.state = State::Disconnecting { due: self.fail(&reason, context) };
-                }
-                Outcome::Retained(reason) => {
-                    // Forget the dialed addresses, or a node that has moved would be disconnected over and over.
-                    self.state = State::Up;
-                    self.dialled = None;
-                    self.has_new_attributes = false;
-                    self.failures = 0;
-                    if self.is_presumed_dead() {
-                        // Otherwise, `reconcile` would try to end the connection again and again.
-                        self.doubt = None;
-                        context.change = Some(ConnectionChange::default());
+            (Some(OperationKind::Disconnect), State::Disconnecting { maybe_dead, .. }, outcome) => {
+                match outcome {
+                    Outcome::Done if self.is_presumed_dead() && !context.ends_with_node() => {
+                        self.handle_down(
+                            &"it was disconnected because its machine was unreachable".into(),
+                            context,
+                        );
                     }
-                    if self.wanted == Wanted::No {
-                        self.ownership = Ownership::Retained(reason);
+                    Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
+                    // The machine is back. A command that fails because there's nothing left to close must not keep it out.
+                    Outcome::Failed(reason)
+                        if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialled() =>
+                    {
+                        self.handle_down(&reason, context);
+                    }
+                    Outcome::Failed(reason) => {
+                        self.state = State::Disconnecting { due: self.fail(&reason, context), maybe_dead };
+                    }
+                    Outcome::Retained(reason) => {
+                        self.state = State::Up { maybe_dead };
+                        // Otherwise, a node that has moved would be disconnected over and over.
+                        self.target.forget_attempt();
+                        self.failures = 0;
+                        if self.is_presumed_dead() {
+                            // Otherwise, `reconcile` would try to end the connection again and again.
+                            self.state = State::Up { maybe_dead: None };
+                            context.change = Some(ConnectionChange::default());
+                        }
+                        if self.wanted == Wanted::No {
+                            self.ownership = Ownership::Retained(reason);
+                        }
                     }
                 }
-            },
+            }
             // The connector has already reported the new state.
             _ => {}
         }
@@ -511,12 +453,12 @@ impl Connection {
         match self.state {
             // We've decided to close this connection, and hearing that it exists changes nothing.
             State::Disconnecting { .. } => return,
-            State::Connecting => self.record(None, context.now),
+            State::Connecting { .. } => self.record(None, context.now),
             _ => {}
         }
 
         // After a flap, the member goes on showing `down` until `set_stable`.
-        if !self.is_up() {
+        if !self.state.exists() {
             self.last_transition = Some(context.now.instant);
             if !self.is_damped {
                 self.since = context.now.wall;
@@ -527,17 +469,14 @@ impl Connection {
             self.reason = None;
         }
 
-        let has_handshake = context.spec.connections_persist && !self.is_up();
-        self.state = State::Up;
-        self.is_owed = false;
-        self.down_since = None;
-        self.lost_at = None;
+        let has_handshake = context.spec.connections_persist && !self.state.exists();
+        self.state = State::Up { maybe_dead: self.state.maybe_dead() };
         context.change = Some(ConnectionChange { has_handshake, ..ConnectionChange::default() });
     }
 
     /// Handles a report that the connection has ended. An attempt in flight ignores it and waits for its own outcome.
     pub(super) fn handle_down(&mut self, reason: &Reason, context: &mut Context<'_>) {
-        if !self.is_up() {
+        if !self.state.exists() {
             return;
         }
 
@@ -551,9 +490,12 @@ impl Connection {
         self.failures = if has_flapped { self.failures.saturating_add(1) } else { 0 };
         let due = if is_local { now.instant } else { self.retry_at(context) };
 
-        self.is_owed = self.is_presumed_dead();
-        self.set_down(reason, due, now);
-        self.lost_at = (!is_local).then_some(now.instant);
+        let downtime = Downtime {
+            since: Some(now),
+            lost_at: (!is_local).then_some(now.instant),
+            redials_without_heartbeat: self.is_presumed_dead(),
+        };
+        self.set_down(reason, due, downtime, now);
         self.is_damped = has_flapped && !context.spec.connections_persist;
         context.change =
             Some(ConnectionChange { reason: Some(reason.clone()), ..ConnectionChange::default() });
@@ -564,17 +506,19 @@ impl Connection {
         self.abort(context.now);
         self.invalidate(reason, context);
         // Whether the node can be reached is unknown until the next attempt.
-        self.down_since = None;
+        if let Some(downtime) = self.state.downtime_mut() {
+            downtime.since = None;
+        }
     }
 
     /// Stops trusting what the connector has reported so far.
     pub(super) fn invalidate(&mut self, reason: &Reason, context: &mut Context<'_>) {
         if !context.spec.connections_persist {
             self.handle_down(reason, context);
-        } else if matches!(self.state, State::Up | State::Disconnecting { .. }) {
+        } else if let State::Up { maybe_dead } | State::Disconnecting { maybe_dead, .. } = self.state {
             // The connection doesn't depend on the connector, which gets some time to confirm it.
-            self.state =
-                State::Unknown { until: later(context.now.instant, UNKNOWN_MAX), is_restored: false };
+            let until = later(context.now.instant, UNKNOWN_MAX);
+            self.state = State::Unknown { until, is_restored: false, maybe_dead };
             let reason = Some(reason.clone().with_code(ReasonCode::ConnectionLost));
             context.change = Some(ConnectionChange { reason, ..ConnectionChange::default() });
         }
@@ -583,43 +527,47 @@ impl Connection {
     /// Makes the transitions that follow from the demand and the clock. It runs after every input.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
-        let has_moved = self.is_dialled()
-            && (self.has_new_attributes || (context.spec.uses_addresses && self.has_moved()));
+        let has_moved = self.is_dialled() && self.target.has_moved(context.spec.uses_addresses);
         let is_unwanted = self.wanted == Wanted::No && self.ownership == Ownership::Managed;
         let must_end = has_moved || is_unwanted || self.is_presumed_dead();
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
 
         match self.state {
-            State::Connecting if must_end => self.abort(now),
-            State::Connecting if context.ends_with_node() && self.is_unreachable() => self.abort(now),
+            State::Connecting { .. } if must_end => self.abort(now),
+            State::Connecting { .. } if context.ends_with_node() && self.is_unreachable() => self.abort(now),
             // The new address may well work, so don't sit out the old one's backoff.
-            State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
-            State::Up if must_end => {
-                // A node that leaves is removed in the same step, and its connection can't wait for our drain to end.
+            State::Down { due, downtime } if has_moved => {
+                self.state = State::Down { due: due.min(now.instant), downtime };
+            }
+            State::Up { maybe_dead } if must_end => {
+                self.state = State::Disconnecting { due: now.instant, maybe_dead };
+                // A node that leaves is removed in the same step, and its connection must close even while the local
+                // node drains. The mark makes that urgent.
                 if context.ends_with_node() && is_unwanted {
-                    self.doubt = Some(Doubt::new(None, context));
+                    self.state.set_maybe_dead(Some(context.maybe_dead(None)));
                 }
-                self.state = State::Disconnecting { due: now.instant };
                 self.failures = 0;
             }
             // We've changed our mind before the connector was asked to close it.
-            State::Disconnecting { .. } if !must_end && !is_ending => {
-                self.state = State::Up;
+            State::Disconnecting { maybe_dead, .. } if !must_end && !is_ending => {
+                self.state = State::Up { maybe_dead };
                 self.failures = 0;
             }
             // An `Unknown` connection is only closed once the connector has confirmed that it exists.
             _ => {}
         }
 
-        // Flap damping or a doubt has run out.
-        if self.state == State::Up && self.timeout().is_some_and(|stable| stable <= now.instant) {
+        // Flap damping has run out, or the connection has outlasted any dead machine's.
+        if let State::Up { maybe_dead } = self.state
+            && self.timeout().is_some_and(|at| at <= now.instant)
+        {
             self.set_stable(now);
-            self.doubt.take_if(|doubt| doubt.until <= now.instant);
+            self.state = State::Up { maybe_dead: maybe_dead.filter(|mark| mark.until > now.instant) };
             context.change = Some(ConnectionChange::default());
         }
     }
 
-    /// Handles [`IndexKeys::timeout`]. [`Connection::reconcile`] handles the end of flap damping, and of a doubt.
+    /// Handles [`IndexKeys::timeout`]. [`Connection::reconcile`] handles those of a connection that is `Up`.
     pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
         if matches!(self.state, State::Unknown { .. }) {
             self.handle_down(&"its connector restarted and does not list it".into(), context);
@@ -628,13 +576,14 @@ impl Connection {
 
     pub(super) fn index_keys(&self) -> IndexKeys {
         let due = match (self.state, self.is_dialled(), self.in_flight) {
-            (State::Down { due }, true, None) | (State::Disconnecting { due }, _, None) => Some(due),
-            (State::Up, _, None) => self.check_at,
+            (State::Down { due, .. }, true, None) | (State::Disconnecting { due, .. }, _, None) => Some(due),
+            (State::Up { .. }, _, None) => self.check_at,
             _ => None,
         };
 
         // All that can be due for an open connection is a check of its machine.
-        let is_urgent = self.state == State::Up || (self.failures == 0 && self.is_presumed_dead());
+        let is_urgent =
+            matches!(self.state, State::Up { .. }) || (self.failures == 0 && self.is_presumed_dead());
         IndexKeys {
             urgent: if is_urgent { due } else { None },
             // First attempts and retries go in separate queues, so that dead nodes can't hold up new ones.
@@ -642,14 +591,14 @@ impl Connection {
             retry: if self.failures > 0 && !is_urgent { due } else { None },
             timeout: self.timeout(),
             in_flight: self.in_flight.map(|(id, _)| id),
-            is_unmanaged: self.is_up() && self.ownership != Ownership::Managed,
+            is_unmanaged: self.state.exists() && self.ownership != Ownership::Managed,
             awaits_heartbeat: matches!(self.state, State::AwaitingHeartbeat { .. }),
         }
     }
 
     /// Whether the connector can drop this entry: the connection does not exist, and no topology wants it.
     pub(super) fn is_obsolete(&self) -> bool {
-        !self.is_up() && self.wanted == Wanted::No && self.in_flight.is_none()
+        !self.state.exists() && self.wanted == Wanted::No && self.in_flight.is_none()
     }
 
     /// Whether a full list of connections changes this one. A list requested before the last transition is out of date.
@@ -658,7 +607,7 @@ impl Connection {
         match self.state {
             // This is the confirmation that it has been waiting for, either way.
             State::Unknown { .. } => true,
-            _ => !is_outdated && is_listed != self.is_up(),
+            _ => !is_outdated && is_listed != self.state.exists(),
         }
     }
 
@@ -669,7 +618,7 @@ impl Connection {
     }
 
     pub(crate) fn addresses(&self) -> &[String] {
-        &self.addresses
+        self.target.addresses()
     }
 
     pub(super) fn is_connect_in_flight(&self) -> bool {
@@ -677,13 +626,10 @@ impl Connection {
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
-        if self.is_up() {
-            return Reachability::Up;
-        }
-
-        match self.down_since {
-            Some(since) => Reachability::Down { since },
-            None => Reachability::Unknown,
+        match self.state.downtime() {
+            None => Reachability::Up,
+            Some(Downtime { since: Some(since), .. }) => Reachability::Down { since },
+            Some(Downtime { since: None, .. }) => Reachability::Unknown,
         }
     }
 
@@ -695,8 +641,8 @@ impl Connection {
 
     /// Returns why the connection doesn't count as up.
     pub(crate) fn reason(&self) -> Option<&Reason> {
-        match (&self.reason, &self.doubt) {
-            (None, Some(doubt)) if self.is_up() => Some(&doubt.reason),
+        match (&self.reason, self.state.maybe_dead()) {
+            (None, Some(_)) if self.state.exists() => Some(MaybeDead::reason()),
             (reason, _) => reason.as_ref(),
         }
     }
@@ -706,7 +652,7 @@ impl Connection {
     pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
         let is_unknown = matches!(self.state, State::Unknown { .. });
         let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {
-            (State::Down { due }, _) if self.is_dialled() => (Some(now.wall_at(due)), false),
+            (State::Down { due, .. }, _) if self.is_dialled() => (Some(now.wall_at(due)), false),
             (State::Down { .. }, Wanted::Keep | Wanted::Restore) => (None, is_silent),
             (state, _) => (None, matches!(state, State::AwaitingHeartbeat { .. })),
         };
@@ -728,18 +674,13 @@ impl Connection {
     fn shown_state(&self) -> ConnectionState {
         if matches!(self.state, State::Unknown { is_restored: false, .. }) {
             ConnectionState::Unknown
-        } else if self.is_up() && !self.is_damped {
+        } else if self.state.exists() && !self.is_damped {
             ConnectionState::Up
-        } else if !self.is_up() && self.reason.is_none() && self.is_dialled() {
+        } else if !self.state.exists() && self.reason.is_none() && self.is_dialled() {
             ConnectionState::Connecting
         } else {
             ConnectionState::Down
         }
-    }
-
-    /// Whether the connection exists, according to the last report of the connector.
-    fn is_up(&self) -> bool {
-        matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
     }
 
     fn is_unreachable(&self) -> bool {
@@ -748,25 +689,19 @@ impl Connection {
 
     /// Whether the connection has to close because it dates from before an outage.
     fn is_presumed_dead(&self) -> bool {
-        self.is_up() && self.doubt.as_ref().is_some_and(|doubt| doubt.must_close)
+        self.state.exists() && self.state.maybe_dead().is_some_and(|mark| mark.must_close)
     }
 
     fn is_dialled(&self) -> bool {
-        self.wanted >= Wanted::AfterHeartbeat || (self.wanted == Wanted::Restore && self.is_owed)
+        let redials = self.state.downtime().is_some_and(|downtime| downtime.redials_without_heartbeat);
+        self.wanted >= Wanted::AfterHeartbeat || (self.wanted == Wanted::Restore && redials)
     }
 
     /// Whether a due attempt may start. A registry goes on reporting a crashed node until its lease runs out, so only a
     /// later report counts as a heartbeat.
-    fn is_allowed(&self, due: Instant, has_heartbeat: impl Fn(Instant) -> bool) -> bool {
-        let lease_end = self.lost_at.map_or(due, |lost_at| later(lost_at, self.lease));
-        self.wanted == Wanted::Yes || self.is_owed || has_heartbeat(due.max(lease_end))
-    }
-
-    /// Whether the last attempt used an address that the node no longer has.
-    fn has_moved(&self) -> bool {
-        // A description without addresses does not mean that the node has moved.
-        let is_old = |address| !self.addresses.is_empty() && !self.addresses.contains(address);
-        self.dialled.as_ref().is_some_and(|dialled| dialled.iter().any(is_old))
+    fn is_allowed(&self, due: Instant, downtime: Downtime, has_heartbeat: impl Fn(Instant) -> bool) -> bool {
+        let lease_end = downtime.lost_at.map_or(due, |lost_at| later(lost_at, self.lease));
+        self.wanted == Wanted::Yes || downtime.redials_without_heartbeat || has_heartbeat(due.max(lease_end))
     }
 
     fn stable_at(&self) -> Option<Instant> {
@@ -776,8 +711,8 @@ impl Connection {
     fn timeout(&self) -> Option<Instant> {
         match self.state {
             State::Unknown { until, .. } => Some(until),
-            State::Up if self.is_damped => self.stable_at(),
-            State::Up => self.doubt.as_ref().map(|doubt| doubt.until),
+            State::Up { .. } if self.is_damped => self.stable_at(),
+            State::Up { maybe_dead } => maybe_dead.map(|mark| mark.until),
             _ => None,
         }
     }
@@ -789,9 +724,8 @@ impl Connection {
     /// Abandons the operation in flight without counting a failure. The connector then cancels it.
     fn abort(&mut self, now: Now) {
         self.in_flight = None;
-        if self.state == State::Connecting {
-            self.state = State::Down { due: now.instant };
-            self.doubt = None;
+        if let State::Connecting { downtime, .. } = self.state {
+            self.state = State::Down { due: now.instant, downtime };
         }
     }
 
@@ -809,17 +743,16 @@ impl Connection {
         self.attempts.push_back(Attempt { at: now.wall, failure });
     }
 
-    fn set_down(&mut self, reason: &Reason, due: Instant, now: Now) {
+    fn set_down(&mut self, reason: &Reason, due: Instant, mut downtime: Downtime, now: Now) {
         if self.shown_state() != ConnectionState::Down {
             self.since = now.wall;
         }
         // A failed attempt is no transition: the connection was down already.
-        if self.is_up() {
+        if self.state.exists() {
             self.last_transition = Some(now.instant);
         }
-        self.down_since.get_or_insert(now);
-        self.doubt = None;
-        self.state = State::Down { due };
+        downtime.since.get_or_insert(now);
+        self.state = State::Down { due, downtime };
         self.reason = Some(reason.clone());
     }
 
@@ -827,7 +760,7 @@ impl Connection {
     fn set_stable(&mut self, now: Now) {
         self.failures = 0;
         let was_damped = mem::take(&mut self.is_damped);
-        if was_damped && self.state == State::Up {
+        if was_damped && matches!(self.state, State::Up { .. }) {
             self.since = now.wall;
             self.reason = None;
         }
