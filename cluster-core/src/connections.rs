@@ -21,6 +21,8 @@ pub use self::{
     },
 };
 pub(crate) use self::{
-    connection::{Connection, ConnectionChange, Demand, Reachability, Recovery, Sighting, Wanted},
+    connection::{
+        Connection, ConnectionChange, Demand, Reachability, Recovery, SavedConnection, Sighting, Wanted,
+    },
     connector::Connector,
 };

@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     explanation::{Attempt, ConnectionDetails},
-    member::{ConnectionState, MemberTopology},
+    member::ConnectionState,
 };
 
 /// How long a connection must last to count as stable. One that ends sooner has *flapped*, which grows the backoff.
@@ -110,6 +110,19 @@ pub(crate) enum Reachability {
     Down {
         since: Now,
     },
+}
+
+/// A connection as it was when the daemon stopped.
+#[derive(Debug)]
+pub(crate) enum SavedConnection {
+    /// There was none, and no attempt had ended.
+    Untried,
+    /// The last attempt had failed, for this reason.
+    Failed(Reason),
+    /// It had ended for this reason, and no attempt had failed since.
+    Lost(Reason),
+    /// It existed. Unless it `was_up`, its connector had stopped, so that it showed as `unknown`.
+    Open { was_up: bool, is_maybe_dead: bool },
 }
 
 /// What happened to a connection, for the member's event.
@@ -227,44 +240,42 @@ impl Connection {
         }
     }
 
-    /// Picks up the state that the daemon saved before it restarted.
-    pub(super) fn restore(&mut self, saved: &MemberTopology, context: &Context<'_>) {
+    /// Picks up the state that the daemon saved before it restarted. `since` is when that state began.
+    pub(super) fn restore(&mut self, saved: SavedConnection, since: SystemTime, context: &Context<'_>) {
+        let now = context.now;
         self.wanted = Wanted::Yes;
         self.ownership = Ownership::Managed;
-        if !matches!(saved.connection, ConnectionState::Up | ConnectionState::Unknown) {
-            // A saved reason may be about the source instead, and the source will give that one again.
-            let is_own = |reason: &Reason| {
-                matches!(reason.code(), Some(ReasonCode::ConnectFailed | ReasonCode::ConnectionLost))
-            };
-            self.since = saved.since;
-            self.reason = saved.reason.clone().filter(is_own);
-            // We know that it's down. If it were merely unknown, an isolated daemon would think that it has contact again.
-            if self.reason.is_some() {
-                let downtime = Downtime { since: Some(context.now), ..Downtime::default() };
-                self.state = State::Down { due: context.now.instant, downtime };
-            }
-            // Its next attempt is a retry, which must not hold up the members that were connected.
-            if self.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectFailed) {
+
+        match saved {
+            SavedConnection::Untried => self.since = since,
+            SavedConnection::Lost(reason) => self.restore_down(reason, since, now),
+            SavedConnection::Failed(reason) => {
+                self.restore_down(reason, since, now);
+                // Its next attempt is a retry, which must not delay the members that were connected.
                 self.failures = 1;
             }
-        } else if context.spec.connections_persist {
             // The connection has probably outlived the daemon, so it counts as up until the connector says otherwise.
-            let until = later(context.now.instant, UNKNOWN_MAX);
-            self.state = State::Unknown {
-                until,
-                is_restored: saved.connection == ConnectionState::Up,
-                maybe_dead: None,
-            };
-            self.since = saved.since;
-
-            // Only a connection that may be dead is up with this reason. Which incarnation had the connection isn't saved.
-            if saved.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectionLost) {
-                self.state.set_maybe_dead(Some(context.maybe_dead(None)));
+            SavedConnection::Open { was_up, is_maybe_dead } if context.spec.connections_persist => {
+                // Which incarnation had the connection isn't saved.
+                let maybe_dead = is_maybe_dead.then(|| context.maybe_dead(None));
+                let until = later(now.instant, UNKNOWN_MAX);
+                self.state = State::Unknown { until, is_restored: was_up, maybe_dead };
+                self.since = since;
             }
-        } else {
-            self.reason =
-                Some(ReasonCode::ConnectionLost.because("the connection ended when the daemon restarted"));
+            SavedConnection::Open { .. } => {
+                self.reason = Some(
+                    ReasonCode::ConnectionLost.because("the connection ended when the daemon restarted"),
+                );
+            }
         }
+    }
+
+    fn restore_down(&mut self, reason: Reason, since: SystemTime, now: Now) {
+        // We know that it's down. If it were merely unknown, an isolated daemon would think that it has contact again.
+        let downtime = Downtime { since: Some(now), ..Downtime::default() };
+        self.state = State::Down { due: now.instant, downtime };
+        self.since = since;
+        self.reason = Some(reason);
     }
 
     pub(super) fn handle_demand(&mut self, demand: Demand, context: &Context<'_>) {

@@ -7,19 +7,21 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use cluster_types::{Health, Node, NodeName, Now, Reason, internal::later};
 use tracing::debug;
 
 use super::{
-    connection::{Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Wanted},
+    connection::{
+        Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, SavedConnection, Wanted,
+    },
     interface::{
         ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome, UNMANAGED_MAX,
     },
 };
-use crate::{member::MemberTopology, queue::Queue};
+use crate::queue::Queue;
 
 /// How long an operation counts toward [`ConnectorSpec::dials_max`], so that attempts to reach dead nodes don't hold up
 /// live ones. This is the connection attempt delay from Happy Eyeballs
@@ -125,10 +127,10 @@ impl Connector {
     }
 
     /// Restores a connection after the daemon has restarted. If several topologies share it, the first one wins.
-    pub(crate) fn restore(&mut self, node: &NodeName, saved: &MemberTopology, now: Now) {
+    pub(crate) fn restore(&mut self, node: &NodeName, saved: SavedConnection, since: SystemTime, now: Now) {
         if !self.connections.contains_key(node) {
             self.connections.insert(node.clone(), Connection::new(now));
-            self.update(node, now, |connection, context| connection.restore(saved, context));
+            self.update(node, now, |connection, context| connection.restore(saved, since, context));
         }
     }
 

@@ -9,7 +9,7 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_types::{Node, NodeName, Now, Reason, ReasonCode, internal::later};
+use cluster_types::{Node, NodeName, Now, internal::later};
 
 use super::{damping::Damping, evidence::ProbeStatus, paths::Paths};
 use crate::{
@@ -62,9 +62,9 @@ enum LastResult {
 }
 
 impl Record {
-    /// Restores the record of a member after a restart of the daemon.
-    pub(super) fn restore(saved: &Member, description: Node, now: Now) -> Self {
-        let mut codes = saved.topologies.iter().filter_map(|it| it.reason.as_ref().and_then(Reason::code));
+    /// Restores the record of a member after a restart of the daemon. If it `is_unanswered`, it had missed its first
+    /// probe.
+    pub(super) fn restore(saved: &Member, description: Node, is_unanswered: bool, now: Now) -> Self {
         let last = match saved.evidence.liveness {
             Some(liveness) => LastResult::Dead { liveness, since: now },
             None if saved.evidence.answered => LastResult::Answered,
@@ -74,7 +74,7 @@ impl Record {
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
         record.paths = Paths::restore(&saved.evidence);
 
-        if codes.any(|code| code == ReasonCode::Unanswered) {
+        if is_unanswered {
             record.handle_unanswered();
         }
         record

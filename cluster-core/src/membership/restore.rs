@@ -3,10 +3,20 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Now, ReasonCode, TopologyName};
+use cluster_types::{Now, Reason, ReasonCode, TopologyName};
 
 use super::{Membership, cause::Cause, origins, record::Record};
-use crate::member::{Member, MemberTopology};
+use crate::{
+    connections::SavedConnection,
+    member::{ConnectionState, Member, MemberTopology},
+};
+
+/// What one topology's entry in a saved member implies, but has no field for.
+struct Inferred {
+    connection: SavedConnection,
+    /// Whether the member had missed the failure detector's first probe.
+    is_unanswered: bool,
+}
 
 impl Membership {
     /// Restores the members in [`MembershipOptions::members`](super::MembershipOptions::members). Call it
@@ -55,7 +65,11 @@ impl Membership {
 
     fn restore_evidence(&mut self, member: &Member, now: Now) {
         let mut is_listed = true;
+        let mut is_unanswered = false;
         for report in member.topologies.iter() {
+            let inferred = infer(report);
+            is_unanswered |= inferred.is_unanswered;
+
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
             // If a seed still lists the node, it will say so again.
             if topology.spec.has_seeds && is_unheard(member) {
@@ -69,7 +83,7 @@ impl Membership {
             }
             self.holders.add(&member.name, &report.name);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {
-                connector.restore(&member.name, report, now);
+                connector.restore(&member.name, inferred.connection, report.since, now);
             }
         }
 
@@ -81,7 +95,7 @@ impl Membership {
         if saved.foreign {
             description = description.with_erlang(false);
         }
-        let record = Record::restore(member, description.with_readiness(saved.readiness), now);
+        let record = Record::restore(member, description.with_readiness(saved.readiness), is_unanswered, now);
         self.records.insert(member.name.clone(), record);
     }
 
@@ -100,6 +114,24 @@ impl Membership {
             _ => Cause::default(),
         }
     }
+}
+
+/// Recovers the state that was only saved as a reason code. When you add a code that takes over cases of one of these,
+/// add it here too.
+fn infer(saved: &MemberTopology) -> Inferred {
+    let code = saved.reason.as_ref().and_then(Reason::code);
+    let connection = match (saved.connection, saved.reason.clone(), code) {
+        (ConnectionState::Up | ConnectionState::Unknown, ..) => SavedConnection::Open {
+            was_up: saved.connection == ConnectionState::Up,
+            // An open connection only has this code if its machine has been unreachable.
+            is_maybe_dead: code == Some(ReasonCode::ConnectionLost),
+        },
+        (_, Some(reason), Some(ReasonCode::ConnectFailed)) => SavedConnection::Failed(reason),
+        (_, Some(reason), Some(ReasonCode::ConnectionLost)) => SavedConnection::Lost(reason),
+        // Any other reason isn't about the connection.
+        _ => SavedConnection::Untried,
+    };
+    Inferred { connection, is_unanswered: code == Some(ReasonCode::Unanswered) }
 }
 
 /// Whether nothing has ever arrived from the member itself.
