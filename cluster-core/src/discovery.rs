@@ -22,6 +22,7 @@
 
 mod answers;
 mod learning;
+mod node_table;
 mod parts;
 mod prune;
 mod report;

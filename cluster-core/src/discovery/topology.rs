@@ -4,10 +4,7 @@
 //! remove a node, and this file keeps that deadline. Both timers pause while the strategy is stopped or the daemon is
 //! frozen, so that our own failure never removes a node. A missing node's also pauses while its part fails. The [parent module](super) has the states of a node.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use cluster_types::{
     Allow, Health, Node, NodeName, Now, Readiness, Reason, ReasonCode, TopologyName, internal::later,
@@ -16,6 +13,7 @@ use tracing::debug;
 
 use super::{
     answers::Answers,
+    node_table::NodeTable,
     parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
     reported_node::{Absence, ReportedNode, Status},
@@ -23,7 +21,6 @@ use super::{
 use crate::{
     connections::{ConnectorId, Recovery},
     member::MemberTopology,
-    queue::Queue,
     status::{MissingNode, NAMES_SHOWN_MAX},
 };
 
@@ -87,11 +84,7 @@ pub struct SeedStatus {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Topology {
     pub(crate) spec: TopologySpec,
-    pub(super) nodes: BTreeMap<NodeName, ReportedNode>,
-    /// Names of the nodes that are not confirmed.
-    pub(super) unconfirmed: BTreeSet<NodeName>,
-    /// Those of them that only empty answers have lacked. Every input asks whether there are any.
-    pub(super) held: BTreeSet<NodeName>,
+    pub(super) nodes: NodeTable,
     /// It's only kept up to date with [`TopologySpec::expects_answers`].
     pub(crate) answers: Answers,
     pub(super) parts: Parts,
@@ -118,8 +111,6 @@ pub(crate) struct Topology {
     listening_since: Option<Instant>,
     /// When to scan for silent nodes next. It may be early, which saves rescheduling a timer on every heartbeat.
     expiry_due: Option<Instant>,
-    /// Nodes in the order in which they are due for removal.
-    removals: Queue,
     /// When the strategy stopped. Until it runs again, no time passes for its nodes.
     stopped_at: Option<Instant>,
     /// Whether a remote node has been decided about or removed since [`Topology::take_missing`].
@@ -195,9 +186,7 @@ impl Topology {
     pub(crate) fn new(spec: TopologySpec, local: Option<NodeName>) -> Self {
         Self {
             spec,
-            nodes: BTreeMap::new(),
-            unconfirmed: BTreeSet::new(),
-            held: BTreeSet::new(),
+            nodes: NodeTable::default(),
             answers: Answers::default(),
             parts: Parts::default(),
             trouble: Trouble::None,
@@ -212,7 +201,6 @@ impl Topology {
             ttl: None,
             listening_since: None,
             expiry_due: None,
-            removals: Queue::default(),
             stopped_at: None,
             has_changed: true,
         }
@@ -263,14 +251,13 @@ impl Topology {
         let are_complete = self.parts.are_complete();
 
         let mut changes = Vec::new();
-        for name in &self.unconfirmed {
-            let Some(node) = self.nodes.get_mut(name) else { continue };
+        self.nodes.update_unconfirmed(|node| {
             let part = node.listed_by.ids().first().and_then(|id| self.parts.get(*id));
             let is_answered = !is_outage && part.map_or(are_complete, |part| part.answer.is_complete());
             if node.set_paused(node.is_missing() && !is_answered, now) {
-                changes.push(NodeChange::new(name));
+                changes.push(NodeChange::new(node.node.name()));
             }
-        }
+        });
         changes
     }
 
@@ -306,11 +293,8 @@ impl Topology {
     /// services, and has no reason to include the local node.
     fn has_namesake(&self, name: &NodeName) -> bool {
         // Names are sorted, so it's enough to look at the two neighbors.
-        let before = self.nodes.range::<NodeName, _>(..name).next_back();
-        let after = self.nodes.range::<NodeName, _>(name..).next();
-        before
-            .into_iter()
-            .chain(after)
+        self.nodes
+            .neighbors(name)
             .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
     }
 
@@ -345,13 +329,13 @@ impl Topology {
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &NodeName> {
-        self.nodes.keys()
+        self.nodes.iter().map(|(name, _)| name)
     }
 
     /// Returns the remote nodes that the source does not confirm.
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = (&NodeName, &ReportedNode)> {
-        let remote = self.unconfirmed.iter().filter(|name| !self.is_local(name));
-        remote.filter_map(|name| self.nodes.get_key_value(name))
+        let remote = self.nodes.unconfirmed().iter().filter(|name| !self.is_local(name));
+        remote.filter_map(|name| Some((name, self.nodes.get(name)?)))
     }
 
     /// Describes the first of those nodes, unless none can have changed since the last call.
@@ -364,16 +348,14 @@ impl Topology {
         all.take(NAMES_SHOWN_MAX).collect()
     }
 
-    /// Whether we're holding on to nodes although every answer since their last one has been empty.
-    pub(crate) fn is_held(&self) -> bool {
-        self.held.iter().any(|name| !self.is_local(name))
+    /// Whether remote nodes are kept although every list since the last one with them has been empty.
+    pub(crate) fn keeps_nodes_while_empty(&self) -> bool {
+        self.nodes.kept_while_empty().iter().any(|name| !self.is_local(name))
     }
 
     /// Returns when a node was last reported.
     pub(crate) fn reported_at(&self, node: &ReportedNode) -> Instant {
-        let listing = if node.status == Status::Confirmed { node.listed_by.ids() } else { &[] };
-        let parts = listing.iter().filter_map(|id| self.parts.get(*id));
-        parts.fold(node.reported_at, |at, part| at.max(part.answered_at))
+        node.renewed_at(&self.parts)
     }
 
     /// Returns when a node falls silent unless it is reported again.
@@ -398,8 +380,9 @@ impl Topology {
     /// Returns the time to live of the nodes that the running strategy has not reported yet.
     fn inherited_ttl(&self) -> Option<Duration> {
         let awaits_heartbeats = self.spec.has_heartbeats && self.health.0 == Health::Running;
-        self.ttl
-            .or_else(|| (awaits_heartbeats && !self.unconfirmed.is_empty()).then_some(FIRST_HEARTBEAT_MAX))
+        self.ttl.or_else(|| {
+            (awaits_heartbeats && !self.nodes.unconfirmed().is_empty()).then_some(FIRST_HEARTBEAT_MAX)
+        })
     }
 
     /// Whether a node's heartbeat has just arrived, and no earlier than `since`.
@@ -419,8 +402,6 @@ impl Topology {
     /// Removes a node, if it is known.
     pub(crate) fn remove(&mut self, node: &NodeName) {
         self.set_removal(node, None);
-        self.unconfirmed.remove(node);
-        self.held.remove(node);
         self.answers.set(node, None);
         let removed = self.nodes.remove(node);
         if self.is_local(node) {
@@ -436,8 +417,7 @@ impl Topology {
         let node = node.with_readiness(saved.readiness);
         let reported = ReportedNode::new(node, is_heartbeat, ListedBy::Unknown, now);
         let dead_at = saved.silent.then_some(now.instant);
-        self.nodes.insert(name.clone(), ReportedNode { since: saved.since, dead_at, status, ..reported });
-        self.unconfirmed.insert(name);
+        self.nodes.insert(name, ReportedNode { since: saved.since, dead_at, status, ..reported });
     }
 
     /// Records that the saved state had another daemon's node in this topology, which counts as its answer.
@@ -450,7 +430,11 @@ impl Topology {
         // The new source may be about other services, so the local node must not go missing from it.
         self.forget_local();
 
-        for (name, node) in self.nodes.iter_mut().filter(|(_, node)| !node.is_hearsay) {
+        self.nodes.update_all(|node| {
+            if node.is_hearsay {
+                return;
+            }
+
             // The status below erases the sign that the node is leaving, so put it in the node itself.
             if self.missing_is_leaving && node.has_dropped_out() {
                 node.node = node.node.clone().with_leaving();
@@ -461,9 +445,7 @@ impl Topology {
             node.paused_at = None;
             node.unlisted_since = None;
             node.is_learned = false;
-            self.unconfirmed.insert(name.clone());
-            self.held.remove(name);
-        }
+        });
 
         self.forget_parts(now.instant);
         self.ttl = None;
@@ -471,11 +453,10 @@ impl Topology {
 
     /// Forgets what the parts have said, since the strategy's next run may have other ones.
     fn forget_parts(&mut self, now: Instant) {
-        let reported_at = Vec::from_iter(self.nodes.values().map(|node| self.reported_at(node)));
-        for (node, reported_at) in self.nodes.values_mut().zip(reported_at) {
-            node.reported_at = reported_at;
+        self.nodes.update_all(|node| {
+            node.reported_at = node.renewed_at(&self.parts);
             node.listed_by = ListedBy::Unknown;
-        }
+        });
         self.parts = Parts::default();
         self.trouble = Trouble::None;
         self.awaits_list = true;
@@ -511,28 +492,26 @@ impl Topology {
     /// Schedules or cancels a node's removal. Every change to a node ends here.
     pub(crate) fn set_removal(&mut self, name: &NodeName, at: Option<Now>) {
         self.has_changed |= !self.is_local(name);
-        if let Some(node) = self.nodes.get_mut(name) {
-            let old = std::mem::replace(&mut node.removed_at, at);
-            self.removals.reschedule(name, old.map(|at| at.instant), at.map(|at| at.instant));
-        }
+        self.nodes.update(name, |node| node.removed_at = at);
     }
 
     /// Handles a node leaving one part of the source, or all of them. It is only removed if no other part reports it or
     /// still might. Returns whether it was.
     pub(super) fn leave(&mut self, name: &NodeName, part: Option<PartId>) -> bool {
-        let Some(node) = self.nodes.get_mut(name) else { return false };
+        let Some(node) = self.nodes.get(name) else { return false };
         let is_absent = matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent));
         if let Some(part) = part
             && !is_absent
             && self.parts.is_elsewhere(&node.listed_by, part)
         {
-            node.listed_by.remove(part);
+            self.nodes.update(name, |node| node.listed_by.remove(part));
             return false;
         }
 
         // This is the source's last word, which matters if the node is the local one.
         let readiness = if self.missing_is_leaving { Readiness::Leaving } else { Readiness::NotReady };
-        node.node = node.node.clone().with_readiness(readiness).with_not_serving();
+        self.nodes
+            .update(name, |node| node.node = node.node.clone().with_readiness(readiness).with_not_serving());
         self.remove(name);
         true
     }
@@ -541,14 +520,14 @@ impl Topology {
     /// its status stays the same.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, is_any_empty, at } = answer;
-        let node = self.nodes.get_mut(name).filter(|node| !node.is_hearsay)?;
+        let node = self.nodes.get(name).filter(|node| !node.is_hearsay)?;
 
         let is_empty = match node.listed_by {
             ListedBy::Unknown => is_any_empty?,
             ListedBy::One(only) if only == part => is_empty,
             // The node belongs to another part, whose own answers decide.
             ListedBy::One(_) | ListedBy::Several(_) => {
-                node.listed_by.remove(part);
+                self.nodes.update(name, |node| node.listed_by.remove(part));
                 return None;
             }
         };
@@ -580,22 +559,16 @@ impl Topology {
 
     /// Records that the source no longer confirms a node.
     fn set_absent(&mut self, name: &NodeName, absence: Absence, since: Now) {
-        if let Some(node) = self.nodes.get_mut(name) {
+        self.nodes.update(name, |node| {
             debug!(node = %name, topology = %self.spec.name, ?absence, "node unconfirmed");
             node.status = Status::Unconfirmed { absence, since };
             node.paused_at = None;
-            self.unconfirmed.insert(name.clone());
-            if absence == (Absence::Missing { others_since: None }) {
-                self.held.insert(name.clone());
-            } else {
-                self.held.remove(name);
-            }
-        }
+        });
     }
 
     /// Returns the next deadline.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let due = self.expiry_due.into_iter().chain(self.removals.next_due()).min();
+        let due = self.expiry_due.into_iter().chain(self.nodes.removals().next_due()).min();
         if self.is_running() { due } else { None }
     }
 
@@ -635,10 +608,12 @@ impl Topology {
 
     /// Restarts a heartbeat's time to live, using the topology's instead of its own longer one.
     pub(crate) fn renew_heartbeat(&mut self, name: &NodeName, now: Instant) {
-        if let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat && node.ttl.is_some()) {
-            node.reported_at = now;
-            node.ttl = None;
-        }
+        self.nodes.update(name, |node| {
+            if node.is_heartbeat && node.ttl.is_some() {
+                node.reported_at = now;
+                node.ttl = None;
+            }
+        });
     }
 
     /// Makes a dead node silent until its next heartbeat.
@@ -646,11 +621,14 @@ impl Topology {
     /// If its reports have neither a time to live nor a lease, the node stays confirmed. Such a strategy need not
     /// report a live node again, so the silence might never end.
     pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, now: Now) {
-        let has_ttl = self.get(name).is_some_and(|node| self.expires_at(node).is_some());
-        let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat) else { return };
+        let Some(node) = self.get(name).filter(|node| node.is_heartbeat) else { return };
+        let can_expire = self.expires_at(node).is_some()
+            || node.node.lease().is_some()
+            || node.absence() == Some(Absence::Restored);
+
         // A node that is cut off from its peers may have renewed its entry until now.
-        node.dead_at = Some(now.instant);
-        if has_ttl || node.node.lease().is_some() || node.absence() == Some(Absence::Restored) {
+        self.nodes.update(name, |node| node.dead_at = Some(now.instant));
+        if can_expire {
             self.silence(&Node::new(name.clone()), now);
         }
     }
@@ -669,12 +647,15 @@ impl Topology {
     }
 
     fn next_removal(&self, now: Instant) -> Option<&ReportedNode> {
-        match self.removals.oldest(now) {
+        match self.nodes.removals().oldest(now) {
             Some(name) => self.nodes.get(name),
             None if self.remote_count() <= self.spec.members_max => None,
-            None => {
-                self.removals.iter().filter_map(|name| self.nodes.get(name)).find(|node| node.is_evictable())
-            }
+            None => self
+                .nodes
+                .removals()
+                .iter()
+                .filter_map(|name| self.nodes.get(name))
+                .find(|node| node.is_evictable()),
         }
     }
 
@@ -688,11 +669,11 @@ impl Topology {
         // Without a time to live, only the strategy can report a node as silent, and the new instance doesn't know the
         // old one's nodes.
         if self.spec.has_heartbeats && self.ttl.is_none() {
-            let reported = self.nodes.iter_mut().filter(|(_, node)| !node.is_learned && !node.is_hearsay);
-            for (name, node) in reported.filter(|(_, node)| node.status == Status::Confirmed) {
-                node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
-                self.unconfirmed.insert(name.clone());
-            }
+            self.nodes.update_all(|node| {
+                if !node.is_learned && !node.is_hearsay && node.status == Status::Confirmed {
+                    node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
+                }
+            });
         }
 
         let stopped_at = self.stopped_at.take().unwrap_or(now.instant);
@@ -705,11 +686,7 @@ impl Topology {
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
         self.expiry_due = self.next_search(now);
-        for name in &self.unconfirmed {
-            if let Some(node) = self.nodes.get_mut(name) {
-                node.skip(time);
-            }
-        }
+        self.nodes.update_unconfirmed(|node| node.skip(time));
     }
 
     /// Handles a list having arrived. Before an instance's first one, no node could be heard, so none counts as late.

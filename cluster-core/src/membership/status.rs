@@ -104,7 +104,7 @@ impl Membership {
         if let Some(unavailable) = connector.and_then(|connector| connector.unavailable.as_ref()) {
             let reason = unavailable.clone().context(format_args!("connector {name} is unavailable"));
             (Health::Degraded, Some(reason))
-        } else if topology.is_held() {
+        } else if topology.keeps_nodes_while_empty() {
             let reason = "the strategy reports no nodes; its last members stay for now";
             (Health::Degraded, Some(reason.into()))
         } else if let Some((health, problem)) = connector.and_then(|connector| connector.problem.as_ref()) {

@@ -56,8 +56,11 @@ pub(super) fn check_members(membership: &Membership) {
         for node in topology.names() {
             assert!(membership.members.contains_key(node), "{name} has {node}, which is not a member");
         }
-        let held = Some(Absence::Missing { others_since: None });
-        assert_eq!(topology.is_held(), topology.unconfirmed().any(|(_, node)| node.absence() == held));
+        let in_empty_lists = Some(Absence::Missing { others_since: None });
+        assert_eq!(
+            topology.keeps_nodes_while_empty(),
+            topology.unconfirmed().any(|(_, node)| node.absence() == in_empty_lists)
+        );
     }
     for member in membership.members.values().filter(|member| !member.is_self) {
         let evidence = membership.evidence(&member.name);
