@@ -14,7 +14,7 @@ use cluster_types::{DAEMON_ATTRIBUTE, Node, NodeName, Now, Reason, ReasonCode};
 
 use super::{
     parts::ListedBy,
-    reported_node::{ReportedNode, Status},
+    reported_node::{Origin, ReportedNode, Status},
     topology::{NodeChange, SeedStatus, Topology},
 };
 use crate::observation::Observation;
@@ -42,7 +42,7 @@ impl Topology {
 
     /// Whether a node is in this topology because it has answered, and not because the strategy reports it.
     pub(crate) fn has_learned(&self, name: &NodeName) -> bool {
-        self.get(name).is_some_and(|node| node.is_learned)
+        self.get(name).is_some_and(|node| node.is_learned())
     }
 
     /// Handles a result from the failure detector. If another daemon has named the node as a member of this topology,
@@ -57,18 +57,18 @@ impl Topology {
         if let Observation::Alive(node) = observation {
             let is_due = match self.get(name) {
                 None => is_candidate && !node.has_left(),
-                Some(known) if known.is_hearsay => true,
+                Some(known) if known.is_hearsay() => true,
                 // A node that has become a service sends no more heartbeats, and doesn't renew its registry entry.
                 Some(_) if is_candidate && node.entry(DAEMON_ATTRIBUTE).is_some() => true,
                 // The strategy already confirms the node, perhaps with heartbeats from a later incarnation. Learning
                 // the answer would overwrite those.
                 Some(known)
-                    if known.status == Status::Confirmed && !known.is_learned && self.watches(name) =>
+                    if known.status == Status::Confirmed && !known.is_learned() && self.watches(name) =>
                 {
                     false
                 }
                 // With seeds, any known node that answers is learned, so it stays even if the source drops it.
-                Some(known) => is_candidate || known.is_learned || self.spec.has_seeds,
+                Some(known) => is_candidate || known.is_learned() || self.spec.has_seeds,
             };
             if is_due {
                 self.learn(node, now);
@@ -81,14 +81,14 @@ impl Topology {
         // The strategy may have missed its own leave message, and would believe the last heartbeat for minutes. A
         // registry's entry has a lease, and is the registry's to remove.
         if let Observation::Left { incarnation } = observation
-            && let Some(known) = self.get(name).filter(|it| it.is_heartbeat && it.node.lease().is_none())
+            && let Some(known) = self.get(name).filter(|it| it.is_heartbeat() && it.node.lease().is_none())
             && known.node.incarnation().is_some_and(|it| Some(it) <= *incarnation)
         {
             self.expire_heartbeat(name, now);
         }
 
         // The node has stopped answering or has said goodbye, which for a learned member is the same as silence.
-        if self.get(name).is_some_and(|known| known.is_learned) {
+        if self.get(name).is_some_and(|known| known.is_learned()) {
             self.silence(&Node::new(name.clone()), now);
         }
     }
@@ -96,7 +96,7 @@ impl Topology {
     /// Replaces the nodes that are only hearsay. Those that we know in any other way aren't affected.
     pub(crate) fn set_hearsay(&mut self, mut listed: Vec<Node>, now: Now) -> Vec<NodeChange> {
         let names = BTreeSet::from_iter(listed.iter().map(Node::name));
-        let gone = self.nodes.iter().filter(|(name, known)| known.is_hearsay && !names.contains(name));
+        let gone = self.nodes.iter().filter(|(name, known)| known.is_hearsay() && !names.contains(name));
         let reason = ReasonCode::Missing.because("no seed lists it any more");
         let mut changes = Vec::from_iter(gone.map(|(name, _)| NodeChange::because(name, reason.clone())));
         for change in &changes {
@@ -108,8 +108,7 @@ impl Topology {
         for node in listed {
             let name = node.name().clone();
             changes.push(NodeChange::new(&name));
-            let reported = ReportedNode::new(node, false, ListedBy::Unknown, now);
-            self.nodes.insert(name, ReportedNode { is_hearsay: true, ..reported });
+            self.nodes.insert(name, ReportedNode::new(node, Origin::Hearsay, ListedBy::Unknown, now));
         }
         changes
     }

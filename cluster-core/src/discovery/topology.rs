@@ -16,7 +16,7 @@ use super::{
     node_table::NodeTable,
     parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
-    reported_node::{Absence, ReportedNode, Status},
+    reported_node::{Absence, Origin, ReportedNode, Status},
 };
 use crate::{
     connections::{ConnectorId, Recovery},
@@ -362,7 +362,7 @@ impl Topology {
     pub(crate) fn expires_at(&self, node: &ReportedNode) -> Option<Instant> {
         let ttl = match node.status {
             // The failure detector tells us when a learned node stops answering, and when the seeds drop a node.
-            Status::Confirmed if node.is_learned || node.is_hearsay => None,
+            Status::Confirmed if node.is_learned() || node.is_hearsay() => None,
             // That time to live came from the strategy's last instance. The new one may be unable to reach its source.
             Status::Confirmed if self.awaits_list => None,
             Status::Confirmed => self.ttl,
@@ -415,7 +415,7 @@ impl Topology {
         let absence = if saved.silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
         let node = node.with_readiness(saved.readiness);
-        let reported = ReportedNode::new(node, is_heartbeat, ListedBy::Unknown, now);
+        let reported = ReportedNode::new(node, Origin::of_report(is_heartbeat), ListedBy::Unknown, now);
         let dead_at = saved.silent.then_some(now.instant);
         self.nodes.insert(name, ReportedNode { since: saved.since, dead_at, status, ..reported });
     }
@@ -431,7 +431,7 @@ impl Topology {
         self.forget_local();
 
         self.nodes.update_all(|node| {
-            if node.is_hearsay {
+            if node.is_hearsay() {
                 return;
             }
 
@@ -444,7 +444,8 @@ impl Topology {
             }
             node.paused_at = None;
             node.unlisted_since = None;
-            node.is_learned = false;
+            // The node is no longer learned, so it expires unless the new source reports it.
+            node.origin = Origin::of_report(node.is_heartbeat());
         });
 
         self.forget_parts(now.instant);
@@ -520,7 +521,7 @@ impl Topology {
     /// its status stays the same.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, is_any_empty, at } = answer;
-        let node = self.nodes.get(name).filter(|node| !node.is_hearsay)?;
+        let node = self.nodes.get(name).filter(|node| !node.is_hearsay())?;
 
         let is_empty = match node.listed_by {
             ListedBy::Unknown => is_any_empty?,
@@ -534,7 +535,7 @@ impl Topology {
 
         // If the source had already reported the node as not ready or terminating, its absence is no glitch and needs
         // no grace period.
-        let has_left = !node.is_heartbeat && node.node.readiness() != Readiness::Ready;
+        let has_left = !node.is_heartbeat() && node.node.readiness() != Readiness::Ready;
 
         // The first of each kind of answer starts its timer, and later ones must not restart it.
         let (known, since) = match node.status {
@@ -609,7 +610,7 @@ impl Topology {
     /// Restarts a heartbeat's time to live, using the topology's instead of its own longer one.
     pub(crate) fn renew_heartbeat(&mut self, name: &NodeName, now: Instant) {
         self.nodes.update(name, |node| {
-            if node.is_heartbeat && node.ttl.is_some() {
+            if node.is_heartbeat() && node.ttl.is_some() {
                 node.reported_at = now;
                 node.ttl = None;
             }
@@ -621,7 +622,7 @@ impl Topology {
     /// If its reports have neither a time to live nor a lease, the node stays confirmed. Such a strategy need not
     /// report a live node again, so the silence might never end.
     pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, now: Now) {
-        let Some(node) = self.get(name).filter(|node| node.is_heartbeat) else { return };
+        let Some(node) = self.get(name).filter(|node| node.is_heartbeat()) else { return };
         let can_expire = self.expires_at(node).is_some()
             || node.node.lease().is_some()
             || node.absence() == Some(Absence::Restored);
@@ -670,7 +671,7 @@ impl Topology {
         // old one's nodes.
         if self.spec.has_heartbeats && self.ttl.is_none() {
             self.nodes.update_all(|node| {
-                if !node.is_learned && !node.is_hearsay && node.status == Status::Confirmed {
+                if !node.is_learned() && !node.is_hearsay() && node.status == Status::Confirmed {
                     node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
                 }
             });

@@ -143,7 +143,7 @@ impl Membership {
         }
 
         // The last value of a key wins, so go from the lowest precedence to the highest.
-        let lists = self.listings().rev().filter(|(_, reported)| !reported.is_heartbeat);
+        let lists = self.listings().rev().filter(|(_, reported)| !reported.is_heartbeat());
         let nodes = self.saved_listing(local).into_iter().chain(lists.map(|(_, reported)| &reported.node));
         let mut listed = Vec::from_iter(nodes.flat_map(Node::attributes));
         // The daemon reads its hold's reason and its roles back from the member. If a list could add these attributes,

@@ -158,7 +158,7 @@ fn check_connections(world: &World) {
     for topology in membership.topologies.values() {
         let Some(id) = topology.spec.connector else { continue };
         let is_silent = |node| {
-            topology.get(node).is_some_and(|it| it.is_heartbeat || it.absence() == Some(Absence::Silent))
+            topology.get(node).is_some_and(|it| it.is_heartbeat() || it.absence() == Some(Absence::Silent))
         };
         let remote = topology.names().filter(|node| Some(*node) != membership.local_name());
         for node in remote.filter(|node| !is_kept(world, node) && !is_silent(node)) {
@@ -198,7 +198,7 @@ fn is_kept(world: &World, node: &NodeName) -> bool {
 /// Whether the node or a list says that it fails its check. Only its newest description speaks for the node.
 fn is_failing(world: &World, node: &NodeName) -> bool {
     let description = world.membership.records.get(node).and_then(|record| record.description());
-    let lists = world.membership.reports(node).filter(|(_, reported)| !reported.is_heartbeat);
+    let lists = world.membership.reports(node).filter(|(_, reported)| !reported.is_heartbeat());
     description.into_iter().chain(lists.map(|(_, reported)| &reported.node)).any(|it| it.failure().is_some())
 }
 

@@ -41,7 +41,7 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
     }
     if matches!(op, Op::Complete(..)) {
         for (node, reported) in topology.unconfirmed() {
-            let has_left = !reported.is_heartbeat && reported.node.readiness() != Readiness::Ready;
+            let has_left = !reported.is_heartbeat() && reported.node.readiness() != Readiness::Ready;
             assert!(
                 !has_left,
                 "{node} was leaving or not ready and is no longer listed, but was not removed"
