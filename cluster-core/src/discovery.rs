@@ -34,7 +34,7 @@ pub use self::{
     prune::PrunePolicy,
     report::ReportRefused,
     reported_node::FORGET_AFTER,
-    topology::{SeedStatus, TopologySpec},
+    topology::{SeedStatus, TopologyMode, TopologySpec},
 };
 pub(crate) use self::{
     report::Living,

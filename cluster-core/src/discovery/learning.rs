@@ -68,7 +68,7 @@ impl Topology {
                     false
                 }
                 // With seeds, any known node that answers is learned, so it stays even if the source drops it.
-                Some(known) => is_candidate || known.is_learned() || self.spec.has_seeds,
+                Some(known) => is_candidate || known.is_learned() || self.spec.has_seeds(),
             };
             if is_due {
                 self.learn(node, now);
@@ -124,16 +124,16 @@ impl Topology {
 
     /// Returns the last status of the seeds, if the topology has any.
     pub(crate) fn seeds(&self) -> Option<&SeedStatus> {
-        if self.spec.has_seeds { self.seeds.as_ref() } else { None }
+        if self.spec.has_seeds() { self.seeds.as_ref() } else { None }
     }
 
     /// See [`TopologyStatus::seeds_answer`](crate::TopologyStatus::seeds_answer).
     pub(crate) fn seeds_answer(&self) -> Option<bool> {
-        self.spec.has_seeds.then(|| self.seeds().is_some_and(|seeds| seeds.problem.is_none()))
+        self.spec.has_seeds().then(|| self.seeds().is_some_and(|seeds| seeds.problem.is_none()))
     }
 
     /// See [`Snapshot::awaits_seeds`](crate::Snapshot::awaits_seeds).
     pub(crate) fn awaits_seeds(&self) -> bool {
-        self.spec.has_seeds && self.seeds().is_none_or(|seeds| seeds.awaits_peer)
+        self.spec.has_seeds() && self.seeds().is_none_or(|seeds| seeds.awaits_peer)
     }
 }

@@ -38,19 +38,15 @@ const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The topology settings that matter to the membership.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct TopologySpec {
     /// Name of the topology.
     pub name: TopologyName,
     /// Connector that connects the nodes. With one, a node is up only while it is connected.
     pub connector: Option<ConnectorId>,
-    /// Whether the nodes announce themselves, as with gossip and registries. If so, each report is a heartbeat that
-    /// describes its node, and so is renewing a registry entry. Otherwise a report only shows that the node exists.
-    pub has_heartbeats: bool,
+    /// How the topology hears of its nodes.
+    pub mode: TopologyMode,
     /// Whether the failure detector watches the nodes. If so, being listed isn't enough to be `up`.
     pub uses_failure_detector: bool,
-    /// Whether members are learned from seeds. That needs `has_heartbeats` and `uses_failure_detector`.
-    pub has_seeds: bool,
     /// Whether the topology is `degraded` if it lists other nodes, and none of them has ever answered the failure
     /// detector. That's what a list with the wrong names looks like.
     pub expects_answers: bool,
@@ -65,6 +61,18 @@ pub struct TopologySpec {
     /// a time, new ones are ignored instead, and those that have been silent longest are removed. Together with the
     /// nodes that the lists have dropped, a topology holds at most twice as many.
     pub members_max: usize,
+}
+
+/// How a topology hears of its nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopologyMode {
+    /// A source lists them. A report only shows that a node exists.
+    Lists,
+    /// They announce themselves, as with gossip and registries. Each report is a heartbeat that describes its node, and
+    /// so is renewing a registry entry.
+    Heartbeats,
+    /// Like `Heartbeats`, but members are also learned from seeds. That needs [`TopologySpec::uses_failure_detector`].
+    Seeds,
 }
 
 /// How far a daemon has come in joining a topology through its seeds.
@@ -170,15 +178,22 @@ impl TopologySpec {
         Self {
             name,
             connector: None,
-            has_heartbeats: false,
+            mode: TopologyMode::Lists,
             uses_failure_detector: false,
-            has_seeds: false,
             expects_answers: false,
             allow: Allow::default(),
             prune,
             parts_may_be_empty: false,
             members_max: 100_000,
         }
+    }
+
+    pub(crate) fn has_heartbeats(&self) -> bool {
+        self.mode != TopologyMode::Lists
+    }
+
+    pub(crate) fn has_seeds(&self) -> bool {
+        self.mode == TopologyMode::Seeds
     }
 }
 
@@ -228,7 +243,7 @@ impl Topology {
         self.expiry_due = self.expiry_due.or_else(|| self.next_search(now));
 
         // With seeds, a running strategy doesn't mean that the members are known.
-        self.has_answered |= health == Health::Running && !self.spec.has_seeds;
+        self.has_answered |= health == Health::Running && !self.spec.has_seeds();
     }
 
     /// Handles the strategy saying whether it has a problem. Returns the nodes whose timers have stopped or restarted.
@@ -303,7 +318,7 @@ impl Topology {
         let is_listed = |local: &ReportedNode| {
             !matches!(local.absence(), Some(Absence::Missing { others_since: Some(_) }))
         };
-        self.spec.has_heartbeats || self.local().is_some_and(is_listed)
+        self.spec.has_heartbeats() || self.local().is_some_and(is_listed)
     }
 
     /// Returns the local node, if the topology holds it.
@@ -379,7 +394,7 @@ impl Topology {
 
     /// Returns the time to live of the nodes that the running strategy has not reported yet.
     fn inherited_ttl(&self) -> Option<Duration> {
-        let awaits_heartbeats = self.spec.has_heartbeats && self.health.0 == Health::Running;
+        let awaits_heartbeats = self.spec.has_heartbeats() && self.health.0 == Health::Running;
         self.ttl.or_else(|| {
             (awaits_heartbeats && !self.nodes.unconfirmed().is_empty()).then_some(FIRST_HEARTBEAT_MAX)
         })
@@ -669,7 +684,7 @@ impl Topology {
     pub(crate) fn start(&mut self, now: Now) {
         // Without a time to live, only the strategy can report a node as silent, and the new instance doesn't know the
         // old one's nodes.
-        if self.spec.has_heartbeats && self.ttl.is_none() {
+        if self.spec.has_heartbeats() && self.ttl.is_none() {
             self.nodes.update_all(|node| {
                 if !node.is_learned() && !node.is_hearsay() && node.status == Status::Confirmed {
                     node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };

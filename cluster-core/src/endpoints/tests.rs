@@ -12,7 +12,7 @@ use crate::{
     Membership, Node, NodeName, Now, Observation, Report, Scope, ServiceQuery, Snapshot, TopologyName, View,
     membership::{
         ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent,
-        SeedStatus, TestedHosts, TopologySpec,
+        SeedStatus, TestedHosts, TopologyMode, TopologySpec,
     },
 };
 
@@ -572,8 +572,7 @@ fn a_node_that_reaches_no_seed_marks_its_answer_as_incomplete() {
     let mut membership =
         Membership::new(MembershipOptions { local: Some(node("w3")), ..Default::default() }, now);
     let mut spec = TopologySpec::new(topology());
-    spec.has_seeds = true;
-    spec.has_heartbeats = true;
+    spec.mode = TopologyMode::Seeds;
     spec.uses_failure_detector = true;
     membership.add_topology(spec, now);
     let mut daemon = Daemon { membership, now, checked: None };

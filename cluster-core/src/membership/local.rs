@@ -99,7 +99,7 @@ impl Membership {
     }
 
     fn is_announced(&self) -> bool {
-        self.topologies.values().any(|topology| topology.spec.has_heartbeats)
+        self.topologies.values().any(|topology| topology.spec.has_heartbeats())
     }
 
     /// Returns the saved listing, if it's about this node. One that says that the node is leaving must be about the same

@@ -72,7 +72,7 @@ impl Membership {
 
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
             // If a seed still lists the node, it will say so again.
-            if topology.spec.has_seeds && is_unheard(member) {
+            if topology.spec.has_seeds() && is_unheard(member) {
                 continue;
             }
             let (node, is_heartbeat) = origins::reported(member, &report.name);

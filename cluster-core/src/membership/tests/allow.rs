@@ -2,6 +2,7 @@
 
 use std::time::{Instant, UNIX_EPOCH};
 
+use super::script;
 use crate::{
     Allow, Changes, Membership, Node, Now, Observation, Report, TopologyName, View,
     membership::{MembershipOptions, TopologySpec},
@@ -10,7 +11,12 @@ use crate::{
 fn spec(network: &str, has_heartbeats: bool) -> TopologySpec {
     let allow = Allow::try_new(Some(&[network.to_owned()])).unwrap();
     let name = TopologyName::try_new("shop").unwrap();
-    TopologySpec { allow, has_heartbeats, uses_failure_detector: true, ..TopologySpec::new(name) }
+    TopologySpec {
+        allow,
+        mode: script::mode(has_heartbeats),
+        uses_failure_detector: true,
+        ..TopologySpec::new(name)
+    }
 }
 
 fn members(membership: &Membership) -> Vec<String> {

@@ -14,7 +14,7 @@ use cluster_types::{
 use super::{
     super::{
         ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership,
-        MembershipOptions, Outcome, TopologySpec,
+        MembershipOptions, Outcome, TopologyMode, TopologySpec,
     },
     script::{self, name, node, nodes, short},
 };
@@ -288,12 +288,10 @@ impl Scenario {
 
     fn spec(&self, members_max: usize) -> TopologySpec {
         let connector = (self.connect != Connect::None).then_some(CONNECTOR);
-        let (has_heartbeats, uses_failure_detector) = (self.has_heartbeats, self.has_detector);
         TopologySpec {
             connector,
-            has_heartbeats,
-            uses_failure_detector,
-            has_seeds: self.seeds.is_some(),
+            mode: if self.seeds.is_some() { TopologyMode::Seeds } else { script::mode(self.has_heartbeats) },
+            uses_failure_detector: self.has_detector,
             allow: self.seeds.clone().unwrap_or_default(),
             members_max,
             ..TopologySpec::new(topology())
@@ -449,8 +447,10 @@ impl Scenario {
     pub(super) fn add_service(&mut self, name: &str, list: &str) {
         let name = TopologyName::try_new(name).unwrap();
         let now = self.now();
-        self.membership
-            .add_topology(TopologySpec { name: name.clone(), has_seeds: false, ..self.spec(2_000) }, now);
+        self.membership.add_topology(
+            TopologySpec { name: name.clone(), mode: script::mode(self.has_heartbeats), ..self.spec(2_000) },
+            now,
+        );
         self.membership.set_missing_is_leaving(&name, true, now);
         self.membership.strategy_started(&name, now);
         let list = Report::Reset(script::view(Completeness::Complete, list));
@@ -462,7 +462,7 @@ impl Scenario {
     pub(super) fn add_gossip(&mut self, beating: &str) {
         let name = TopologyName::try_new("gossip").unwrap();
         let now = self.now();
-        let spec = TopologySpec { name: name.clone(), has_heartbeats: true, ..self.spec(2_000) };
+        let spec = TopologySpec { name: name.clone(), mode: TopologyMode::Heartbeats, ..self.spec(2_000) };
         self.membership.add_topology(spec, now);
         self.membership.strategy_started(&name, now);
         let heartbeats = Report::Reset(script::view(Completeness::Partial, beating));

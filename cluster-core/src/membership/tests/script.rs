@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 
 use cluster_types::{Changes, Completeness, Node, NodeList, NodeName, View};
 
-use super::super::{ConnectorId, Outcome, PrunePolicy};
+use super::super::{ConnectorId, Outcome, PrunePolicy, TopologyMode};
 
 /// Connector that starts two attempts at the same time. Its connections end with it, and a node with a new
 /// address is connected again.
@@ -306,4 +306,8 @@ impl fmt::Display for Op {
             Self::Wait(time) => write!(f, "wait {} s", time.as_secs_f64()),
         }
     }
+}
+
+pub(super) fn mode(has_heartbeats: bool) -> TopologyMode {
+    if has_heartbeats { TopologyMode::Heartbeats } else { TopologyMode::Lists }
 }

@@ -143,7 +143,7 @@ impl World {
             Op::Heartbeats(name, has_heartbeats) => {
                 if let Some(old) = self.membership.topologies.get(*name).map(|it| it.spec.clone()) {
                     self.membership
-                        .change_topology(TopologySpec { has_heartbeats: *has_heartbeats, ..old }, now);
+                        .change_topology(TopologySpec { mode: script::mode(*has_heartbeats), ..old }, now);
                 }
             }
             Op::Topology(name, connector, prune) => {

@@ -4,7 +4,7 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use cluster_core::{
     Address, Allow, Backoff, TopologyName,
-    membership::{ConnectionLifetime, ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
+    membership::{ConnectionLifetime, ConnectorId, ConnectorSpec, PrunePolicy, TopologyMode, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
 use serde_json::Value;
@@ -99,6 +99,16 @@ impl DesiredTopology {
         self.seeds.are_used() || self.strategy_announces() == Some(true)
     }
 
+    fn mode(&self) -> TopologyMode {
+        if self.seeds.are_used() {
+            TopologyMode::Seeds
+        } else if self.has_heartbeats() {
+            TopologyMode::Heartbeats
+        } else {
+            TopologyMode::Lists
+        }
+    }
+
     fn strategy_announces(&self) -> Option<bool> {
         Some(self.strategy.as_ref()?.offer.as_ref()?.announces_local_node)
     }
@@ -141,8 +151,7 @@ impl DesiredTopology {
         TopologySpec {
             name: name.clone(),
             connector,
-            has_heartbeats: self.has_heartbeats(),
-            has_seeds: self.seeds.are_used(),
+            mode: self.mode(),
             expects_answers: self.expects_answers,
             allow: self.allow.clone(),
             uses_failure_detector: self.uses_failure_detector,

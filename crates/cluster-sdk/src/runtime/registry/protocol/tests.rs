@@ -7,7 +7,7 @@ use std::{
 
 use cluster_core::{
     Event, EventKind, Membership, Node, Now, TopologyName,
-    membership::{MembershipOptions, TopologySpec},
+    membership::{MembershipOptions, TopologyMode, TopologySpec},
 };
 
 use super::*;
@@ -77,7 +77,7 @@ impl World {
         let options = MembershipOptions { local: Some(node(index)), ..MembershipOptions::default() };
         let mut membership = Membership::new(options, self.now);
         membership.add_topology(
-            TopologySpec { has_heartbeats: true, ..TopologySpec::new(Self::topology()) },
+            TopologySpec { mode: TopologyMode::Heartbeats, ..TopologySpec::new(Self::topology()) },
             self.now,
         );
         membership.strategy_started(&Self::topology(), self.now);
