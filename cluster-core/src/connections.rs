@@ -9,6 +9,7 @@
 
 mod connection;
 mod connector;
+mod goal;
 mod interface;
 mod state;
 mod target;
@@ -21,8 +22,7 @@ pub use self::{
     },
 };
 pub(crate) use self::{
-    connection::{
-        Connection, ConnectionChange, Demand, Reachability, Recovery, SavedConnection, Sighting, Wanted,
-    },
+    connection::{Connection, ConnectionChange, Reachability, SavedConnection},
     connector::Connector,
+    goal::{ConnectionGoal, ConnectionVerdict, Recovery, Wanted},
 };

@@ -37,7 +37,7 @@ pub use self::{
     topology::{SeedStatus, TopologyMode, TopologySpec},
 };
 pub(crate) use self::{
-    report::Living,
+    report::LiveIncarnation,
     reported_node::{Absence, ReportedNode, Status},
     topology::{NodeChange, Topology},
 };

@@ -1,12 +1,12 @@
 //! The state machine for the connection to one node. Nothing outside this file changes a connection.
 //!
-//! It reconciles what the topologies want (the [`Demand`]) with what the connector reports. [`State`] says what each
+//! It reconciles what the topologies want (the [`ConnectionGoal`]) with what the connector reports. [`State`] says what each
 //! state means, and the [crate documentation](crate#terms) defines heartbeats and incarnations.
 //!
 //! | from | input | to |
 //! |---|---|---|
 //! | `Down` | an attempt is due | `Connecting`; `AwaitingHeartbeat` if the attempt needs a heartbeat first |
-//! | `AwaitingHeartbeat` | a heartbeat, or a new demand | `Down` |
+//! | `AwaitingHeartbeat` | a heartbeat, or a new goal | `Down` |
 //! | `Connecting` | failure | `Down`, with backoff |
 //! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
@@ -16,7 +16,7 @@
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
 //! | `Unknown` | [`UNKNOWN_MAX`] passes | `Down` |
 //!
-//! While the connection to a [dropped](Demand::is_dropped) node is `Up`, the connector is asked again and again to
+//! While the connection to a [dropped](ConnectionGoal::is_dropped) node is `Up`, the connector is asked again and again to
 //! close it if the machine is dead. That changes no state until the connector reports the end.
 
 use std::{
@@ -29,6 +29,7 @@ use std::{
 use cluster_types::{Now, Reason, ReasonCode, internal::later};
 
 use super::{
+    goal::{ConnectionGoal, ConnectionVerdict, Recovery, Wanted},
     interface::{ConnectionLifetime, ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX},
     state::{Downtime, MaybeDead, State},
     target::Target,
@@ -48,57 +49,6 @@ pub const STABLE_AFTER: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How many attempts `explain` shows: enough to spot a pattern, without using much memory per node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
-
-/// What the topologies want from the connection to a node.
-#[derive(Debug, Clone)]
-pub(crate) struct Demand {
-    pub(crate) wanted: Wanted,
-    /// Whether every source has dropped the node, so that the connection may close as soon as its machine is dead.
-    pub(crate) is_dropped: bool,
-    pub(crate) addresses: Arc<[String]>,
-    /// See [`Node::with_lease`](crate::Node::with_lease).
-    pub(crate) lease: Option<Duration>,
-    pub(crate) recovery: Recovery,
-    pub(crate) sighting: Option<Sighting>,
-}
-
-/// What the failure detector has found out about an incarnation of the node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sighting {
-    /// This incarnation answers.
-    Answers(u64),
-    /// This incarnation's machine can't be reached.
-    Unreachable(u64),
-}
-
-/// Whether the topologies of a connector want a connection to a node. Each variant allows more than the last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Wanted {
-    /// No topology reports the node.
-    No,
-    /// The node is leaving or not ready. An existing connection stays, but no new one is made.
-    Keep,
-    /// The node is silent. An existing connection stays, and only one that we closed in an outage is made again.
-    Restore,
-    /// Each attempt needs a fresh heartbeat, as in libcluster. Otherwise it could reach a node from another cluster
-    /// that has taken over a crashed node's name.
-    AfterHeartbeat,
-    /// Connect the node, and keep retrying.
-    Yes,
-}
-
-/// How a node has become available again. Each variant implies the earlier ones.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Recovery {
-    #[default]
-    None,
-    /// A silent node is sending heartbeats again, so an attempt starts right away.
-    Resumed,
-    /// The node is ready again. This also ends flap damping.
-    Ready,
-    /// The node has a new incarnation.
-    Started,
-}
 
 /// Whether a node can be reached, according to its connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,15 +141,15 @@ pub(crate) struct Connection {
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
     /// The failure detector's last result, so that each outage closes the connection only once.
-    sighting: Option<Sighting>,
-    /// When to check the node's machine next. It's `None` unless the node is [dropped](Demand::is_dropped).
+    verdict: Option<ConnectionVerdict>,
+    /// When to check the node's machine next. It's `None` unless the node is [dropped](ConnectionGoal::is_dropped).
     check_at: Option<Instant>,
     /// Failures and flaps since the last stable connection: the backoff's exponent.
     failures: u32,
     target: Target,
     /// Time of the last transition between up and down, to detect flaps and outdated lists.
     last_transition: Option<Instant>,
-    /// See [`Demand::lease`].
+    /// See [`ConnectionGoal::lease`].
     lease: Duration,
     /// When [`Connection::shown`] last changed.
     since: SystemTime,
@@ -228,7 +178,7 @@ impl Connection {
             ownership: Ownership::Unmanaged,
             in_flight: None,
             is_damped: false,
-            sighting: None,
+            verdict: None,
             check_at: None,
             failures: 0,
             target: Target::default(),
@@ -278,9 +228,9 @@ impl Connection {
         self.reason = Some(reason);
     }
 
-    pub(super) fn handle_demand(&mut self, demand: Demand, context: &Context<'_>) {
+    pub(super) fn handle_goal(&mut self, goal: ConnectionGoal, context: &Context<'_>) {
         let now = context.now;
-        let Demand { wanted, is_dropped, addresses, lease, recovery, sighting } = demand;
+        let ConnectionGoal { wanted, is_dropped, addresses, lease, recovery, verdict } = goal;
         self.wanted = wanted;
         self.lease = lease.unwrap_or_default();
 
@@ -297,7 +247,7 @@ impl Connection {
         self.target.set_addresses(addresses);
 
         let was_unreachable = self.is_unreachable();
-        self.sighting = sighting;
+        self.verdict = verdict;
         // A node can restart so quickly that the failure detector never misses it.
         let has_outlived_node = context.ends_with_node() && recovery == Recovery::Started;
         if context.spec.lifetime == ConnectionLifetime::Member {
@@ -306,7 +256,7 @@ impl Connection {
             self.handle_outage(context);
         }
 
-        // The demand may no longer require a heartbeat. `start` checks again when the attempt is due.
+        // The goal may no longer require a heartbeat. `start` checks again when the attempt is due.
         self.resume(|_| true);
 
         if recovery != Recovery::None {
@@ -335,11 +285,11 @@ impl Connection {
 
     /// Tracks whether a connection that stays open during an outage can be trusted.
     fn update_maybe_dead(&mut self, context: &Context<'_>) {
-        match self.sighting {
-            Some(Sighting::Unreachable(incarnation)) if self.state.exists() => {
+        match self.verdict {
+            Some(ConnectionVerdict::Unreachable(incarnation)) if self.state.exists() => {
                 self.state.set_maybe_dead(Some(context.maybe_dead(Some(incarnation))));
             }
-            Some(Sighting::Answers(incarnation)) => {
+            Some(ConnectionVerdict::Answers(incarnation)) => {
                 let mark = self.state.maybe_dead().and_then(|mark| mark.after_answer(incarnation));
                 self.state.set_maybe_dead(mark);
             }
@@ -431,7 +381,7 @@ impl Connection {
                     Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
                     // The machine is back. A command that fails because there's nothing left to close must not keep it out.
                     Outcome::Failed(reason)
-                        if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialled() =>
+                        if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialed() =>
                     {
                         self.handle_down(&reason, context);
                     }
@@ -535,10 +485,10 @@ impl Connection {
         }
     }
 
-    /// Makes the transitions that follow from the demand and the clock. It runs after every input.
+    /// Makes the transitions that follow from the goal and the clock. It runs after every input.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
-        let has_moved = self.is_dialled() && self.target.has_moved(context.spec.uses_addresses);
+        let has_moved = self.is_dialed() && self.target.has_moved(context.spec.uses_addresses);
         let is_unwanted = self.wanted == Wanted::No && self.ownership == Ownership::Managed;
         let must_end = has_moved || is_unwanted || self.is_presumed_dead();
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
@@ -586,7 +536,7 @@ impl Connection {
     }
 
     pub(super) fn index_keys(&self) -> IndexKeys {
-        let due = match (self.state, self.is_dialled(), self.in_flight) {
+        let due = match (self.state, self.is_dialed(), self.in_flight) {
             (State::Down { due, .. }, true, None) | (State::Disconnecting { due, .. }, _, None) => Some(due),
             (State::Up { .. }, _, None) => self.check_at,
             _ => None,
@@ -663,7 +613,7 @@ impl Connection {
     pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
         let is_unknown = matches!(self.state, State::Unknown { .. });
         let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {
-            (State::Down { due, .. }, _) if self.is_dialled() => (Some(now.wall_at(due)), false),
+            (State::Down { due, .. }, _) if self.is_dialed() => (Some(now.wall_at(due)), false),
             (State::Down { .. }, Wanted::Keep | Wanted::Restore) => (None, is_silent),
             (state, _) => (None, matches!(state, State::AwaitingHeartbeat { .. })),
         };
@@ -687,7 +637,7 @@ impl Connection {
             ConnectionState::Unknown
         } else if self.state.exists() && !self.is_damped {
             ConnectionState::Up
-        } else if !self.state.exists() && self.reason.is_none() && self.is_dialled() {
+        } else if !self.state.exists() && self.reason.is_none() && self.is_dialed() {
             ConnectionState::Connecting
         } else {
             ConnectionState::Down
@@ -695,7 +645,7 @@ impl Connection {
     }
 
     fn is_unreachable(&self) -> bool {
-        matches!(self.sighting, Some(Sighting::Unreachable(_)))
+        matches!(self.verdict, Some(ConnectionVerdict::Unreachable(_)))
     }
 
     /// Whether the connection has to close because it dates from before an outage.
@@ -703,7 +653,7 @@ impl Connection {
         self.state.exists() && self.state.maybe_dead().is_some_and(|mark| mark.must_close)
     }
 
-    fn is_dialled(&self) -> bool {
+    fn is_dialed(&self) -> bool {
         let redials = self.state.downtime().is_some_and(|downtime| downtime.redials_without_heartbeat);
         self.wanted >= Wanted::AfterHeartbeat || (self.wanted == Wanted::Restore && redials)
     }

@@ -14,9 +14,8 @@ use cluster_types::{Health, Node, NodeName, Now, Reason, internal::later};
 use tracing::debug;
 
 use super::{
-    connection::{
-        Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, SavedConnection, Wanted,
-    },
+    connection::{Connection, ConnectionChange, Context, IndexKeys, OperationKind, SavedConnection},
+    goal::{ConnectionGoal, Wanted},
     interface::{
         ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome, UNMANAGED_MAX,
     },
@@ -135,11 +134,11 @@ impl Connector {
     }
 
     /// Sets whether the topologies want a connection to a node, and at which addresses.
-    pub(crate) fn handle_demand(&mut self, node: &NodeName, demand: Demand, now: Now) {
-        if demand.wanted != Wanted::No {
+    pub(crate) fn handle_goal(&mut self, node: &NodeName, goal: ConnectionGoal, now: Now) {
+        if goal.wanted != Wanted::No {
             self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
         }
-        self.update(node, now, |connection, context| connection.handle_demand(demand, context));
+        self.update(node, now, |connection, context| connection.handle_goal(goal, context));
     }
 
     /// Reconnects a node, because an attribute that the connector [uses](ConnectorSpec::uses_attributes) has changed.

@@ -15,19 +15,19 @@ use crate::queue::Queue;
 #[derive(Debug, Default)]
 pub(super) struct NodeTable {
     nodes: BTreeMap<NodeName, ReportedNode>,
-    index: Index,
+    index: NodeIndex,
 }
 
 #[derive(Debug, Default)]
-struct Index {
+struct NodeIndex {
     unconfirmed: BTreeSet<NodeName>,
     kept_while_empty: BTreeSet<NodeName>,
     removals: Queue,
 }
 
-/// Where a node belongs in the [`Index`]. The default is nowhere.
+/// Where a node belongs in the [`NodeIndex`]. The default is nowhere.
 #[derive(Debug, Clone, Copy, Default)]
-struct IndexKeys {
+struct NodeKeys {
     is_unconfirmed: bool,
     is_kept_while_empty: bool,
     removed_at: Option<Instant>,
@@ -75,7 +75,7 @@ impl NodeTable {
 
     /// Adds a node, replacing any with the same name.
     pub(super) fn insert(&mut self, name: NodeName, node: ReportedNode) {
-        self.index.update(&name, self.keys(&name), IndexKeys::of(&node));
+        self.index.update(&name, self.keys(&name), NodeKeys::of(&node));
         self.nodes.insert(name, node);
     }
 
@@ -87,7 +87,7 @@ impl NodeTable {
             // Building the tree in one go takes half the memory.
             let mut new = BTreeMap::from_iter(named);
             for (name, node) in &new {
-                self.index.update(name, self.keys(name), IndexKeys::of(node));
+                self.index.update(name, self.keys(name), NodeKeys::of(node));
             }
             self.nodes.append(&mut new);
         } else {
@@ -99,7 +99,7 @@ impl NodeTable {
 
     pub(super) fn remove(&mut self, name: &NodeName) -> Option<ReportedNode> {
         let node = self.nodes.remove(name)?;
-        self.index.update(name, IndexKeys::of(&node), IndexKeys::default());
+        self.index.update(name, NodeKeys::of(&node), NodeKeys::default());
         Some(node)
     }
 
@@ -126,21 +126,21 @@ impl NodeTable {
         }
     }
 
-    fn keys(&self, name: &NodeName) -> IndexKeys {
-        self.get(name).map(IndexKeys::of).unwrap_or_default()
+    fn keys(&self, name: &NodeName) -> NodeKeys {
+        self.get(name).map(NodeKeys::of).unwrap_or_default()
     }
 }
 
-impl Index {
+impl NodeIndex {
     /// Changes a node, and moves it to where it belongs afterwards.
     fn track<R>(&mut self, node: &mut ReportedNode, change: impl FnOnce(&mut ReportedNode) -> R) -> R {
-        let old = IndexKeys::of(node);
+        let old = NodeKeys::of(node);
         let result = change(node);
-        self.update(node.node.name(), old, IndexKeys::of(node));
+        self.update(node.node.name(), old, NodeKeys::of(node));
         result
     }
 
-    fn update(&mut self, name: &NodeName, old: IndexKeys, new: IndexKeys) {
+    fn update(&mut self, name: &NodeName, old: NodeKeys, new: NodeKeys) {
         self.removals.reschedule(name, old.removed_at, new.removed_at);
 
         for (set, was_in, is_in) in [
@@ -156,7 +156,7 @@ impl Index {
     }
 }
 
-impl IndexKeys {
+impl NodeKeys {
     fn of(node: &ReportedNode) -> Self {
         Self {
             is_unconfirmed: node.absence().is_some(),

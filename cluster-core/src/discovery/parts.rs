@@ -23,7 +23,7 @@ pub(super) struct PartId(usize);
 
 #[derive(Debug)]
 pub(super) struct Part {
-    pub(super) answer: Answer,
+    pub(super) answer: PartAnswer,
     /// Time of the last complete list, or else of the first report.
     pub(super) answered_at: Instant,
     /// Why its last list was refused.
@@ -32,7 +32,7 @@ pub(super) struct Part {
 
 /// A part's last list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum PartAnswer {
     /// The part has only been announced, by empty partial lists.
     Awaited,
     /// The list was partial or refused, so it doesn't say who is gone.
@@ -72,13 +72,14 @@ impl Parts {
             return Some(id);
         }
 
-        let part = Part { answer: Answer::Awaited, answered_at: now, refusal: None };
+        let part = Part { answer: PartAnswer::Awaited, answered_at: now, refusal: None };
         let id = if self.parts.len() < PARTS_MAX {
             self.parts.push(part);
             PartId(self.parts.len() - 1)
         } else {
             let used = BTreeSet::from_iter(nodes.flat_map(ListedBy::ids));
-            let (id, _) = self.iter().find(|(id, it)| it.answer == Answer::Empty && !used.contains(id))?;
+            let (id, _) =
+                self.iter().find(|(id, it)| it.answer == PartAnswer::Empty && !used.contains(id))?;
             self.ids.retain(|_, other| *other != id);
             *self.get_mut(id)? = part;
             id
@@ -99,13 +100,13 @@ impl Parts {
         self.parts.iter().enumerate().map(|(index, part)| (PartId(index), part))
     }
 
-    pub(super) fn answers(&self) -> impl Iterator<Item = Answer> {
+    pub(super) fn answers(&self) -> impl Iterator<Item = PartAnswer> {
         self.parts.iter().map(|part| part.answer)
     }
 
     /// Whether the source has answered, and the last list of each of its parts was complete.
     pub(super) fn are_complete(&self) -> bool {
-        !self.parts.is_empty() && self.answers().all(Answer::is_complete)
+        !self.parts.is_empty() && self.answers().all(PartAnswer::is_complete)
     }
 
     /// Whether a part other than `except` lists a node, or still might.
@@ -117,7 +118,7 @@ impl Parts {
     }
 }
 
-impl Answer {
+impl PartAnswer {
     pub(super) fn is_complete(self) -> bool {
         matches!(self, Self::Empty | Self::Nodes)
     }

@@ -28,13 +28,13 @@ use crate::{
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How many scans a long time to live is divided into. A freeze between two of them goes unnoticed, so it has to be too
 /// short to silence a live node.
-const SEARCHES_PER_TTL: u32 = 10;
+const SCANS_PER_TTL: u32 = 10;
 /// How long a strategy without a time to live gets to report the nodes that it inherits when it starts. It can't report
 /// them as silent, because it has never heard of them.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(30);
 /// How long a heartbeat entitles us to dial its node. An attempt may have to wait for `dials_max` or for its connector,
 /// and after a longer wait the address could belong to another node.
-const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The topology settings that matter to the membership.
 #[derive(Debug, Clone, PartialEq)]
@@ -240,7 +240,7 @@ impl Topology {
     pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>, now: Instant) {
         self.health = (health, reason);
         // Inherited nodes only start to expire once the strategy is running.
-        self.expiry_due = self.expiry_due.or_else(|| self.next_search(now));
+        self.expiry_due = self.expiry_due.or_else(|| self.next_scan(now));
 
         // With seeds, a running strategy doesn't mean that the members are known.
         self.has_answered |= health == Health::Running && !self.spec.has_seeds();
@@ -411,7 +411,7 @@ impl Topology {
         }
 
         let at = self.reported_at(node);
-        node.status == Status::Confirmed && at >= since && now <= later(at, ANNOUNCEMENT_AGE_MAX)
+        node.status == Status::Confirmed && at >= since && now <= later(at, HEARTBEAT_AGE_MAX)
     }
 
     /// Removes a node, if it is known.
@@ -602,7 +602,7 @@ impl Topology {
         let changes: Vec<_> =
             silent.into_iter().map(|(name, _)| NodeChange::because(name, reason.clone())).collect();
         // Scan regularly even if nothing is about to expire. See `EXPIRY_INTERVAL`.
-        self.expiry_due = next.map(|next| next.min(self.next_search(now.instant).unwrap_or(next)));
+        self.expiry_due = next.map(|next| next.min(self.next_scan(now.instant).unwrap_or(next)));
         for change in &changes {
             self.set_absent(&change.node, Absence::Silent, now);
         }
@@ -701,7 +701,7 @@ impl Topology {
     /// move back. The caller must re-decide the unconfirmed nodes afterwards.
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
-        self.expiry_due = self.next_search(now);
+        self.expiry_due = self.next_scan(now);
         self.nodes.update_unconfirmed(|node| node.skip(time));
     }
 
@@ -716,10 +716,10 @@ impl Topology {
     /// Adopts a report's time to live.
     pub(super) fn set_ttl(&mut self, ttl: Option<Duration>, now: Instant) {
         self.ttl = ttl;
-        self.expiry_due = self.expiry_due.into_iter().chain(self.next_search(now)).min();
+        self.expiry_due = self.expiry_due.into_iter().chain(self.next_scan(now)).min();
     }
 
-    fn next_search(&self, now: Instant) -> Option<Instant> {
-        self.inherited_ttl().map(|ttl| later(now, EXPIRY_INTERVAL.max(ttl / SEARCHES_PER_TTL).min(ttl)))
+    fn next_scan(&self, now: Instant) -> Option<Instant> {
+        self.inherited_ttl().map(|ttl| later(now, EXPIRY_INTERVAL.max(ttl / SCANS_PER_TTL).min(ttl)))
     }
 }

@@ -2,7 +2,7 @@
 
 use cluster_types::{NodeName, Now};
 
-use super::{Membership, evidence::ProbeStatus, record::Record};
+use super::{Membership, evidence::Verdict, record::Record};
 use crate::{
     discovery::Absence,
     explanation::{Explanation, ReportDetails},
@@ -32,11 +32,11 @@ impl Membership {
             return None;
         }
 
-        let failure_detector = self.evidence(name).and_then(|evidence| match evidence.probe {
-            ProbeStatus::Disabled | ProbeStatus::Pending => None,
-            ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart => Some(Liveness::Unanswered),
-            ProbeStatus::Alive { .. } => Some(Liveness::Alive),
-            ProbeStatus::Dead { liveness, .. } => Some(liveness),
+        let failure_detector = self.evidence(name).and_then(|evidence| match evidence.verdict {
+            Verdict::Disabled | Verdict::Pending => None,
+            Verdict::Unanswered | Verdict::UnansweredSinceRestart => Some(Liveness::Unanswered),
+            Verdict::Alive { .. } => Some(Liveness::Alive),
+            Verdict::Dead { liveness, .. } => Some(liveness),
         });
         let damped_until = self.records.get(name).and_then(Record::damped_until).map(|at| now.wall_at(at));
         Some(Explanation {

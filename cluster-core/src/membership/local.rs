@@ -18,8 +18,8 @@ use super::{
     Membership,
     cause::Cause,
     decision::is_terminating,
-    evidence::{Evidence, ProbeStatus, Service, Source},
-    members::service,
+    evidence::{Condition, Evidence, Source, Verdict},
+    members::condition,
     origins,
 };
 use crate::{
@@ -61,7 +61,7 @@ impl Membership {
 
         // The other daemons don't see the node as up if their source leaves it out, whatever it has said before.
         if !self.is_reported() && self.topologies.values().any(|topology| topology.must_list(local.name())) {
-            sources.retain(|source| source.service.readiness >= Readiness::Leaving);
+            sources.retain(|source| source.condition.readiness >= Readiness::Leaving);
             sources.push(Source::stand_in(Readiness::NotReady));
         }
         sources.extend(self.saved_listing(local).map(|saved| Source::stand_in(saved.readiness())));
@@ -74,8 +74,11 @@ impl Membership {
         let old = self.members.get(local.name());
         Evidence {
             sources,
-            probe: ProbeStatus::Alive { is_damped: false },
-            description: Service { failure: self.absence.as_ref().map(Reason::message), ..service(local) },
+            verdict: Verdict::Alive { is_damped: false },
+            description: Condition {
+                failure: self.absence.as_ref().map(Reason::message),
+                ..condition(local)
+            },
             // The previous state only counts while evidence is awaited, which it never is for a node that answers.
             previous: (MemberState::Discovered, None),
             has_been_up: old.is_some_and(|old| old.has_been_up()),
@@ -160,7 +163,7 @@ impl Membership {
 
 /// Whether a source can't make the node up. With a connector, a node that isn't ready is up all the same.
 fn is_unready(source: &Source<'_>) -> bool {
-    source.service.readiness == Readiness::NotReady && source.connection.is_none()
+    source.condition.readiness == Readiness::NotReady && source.connection.is_none()
 }
 
 fn not_listed_as_ready() -> Reason {

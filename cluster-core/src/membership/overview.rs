@@ -42,7 +42,7 @@ struct Contacts {
 
 /// What the decision about one member means for the daemon's reach.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Standing {
+pub(super) struct MemberReach {
     pub(super) contact: Option<Contact>,
     pub(super) outage: Option<OutageKind>,
     pub(super) is_nearby: bool,
@@ -87,8 +87,8 @@ impl Overview {
     }
 
     /// Takes in the decision about a member.
-    pub(super) fn set(&mut self, name: &NodeName, standing: Standing, now: Instant) {
-        let Standing { contact, outage, is_nearby, has_expired } = standing;
+    pub(super) fn set(&mut self, name: &NodeName, member_reach: MemberReach, now: Instant) {
+        let MemberReach { contact, outage, is_nearby, has_expired } = member_reach;
         let previous = self.reach.outages.get(name).copied();
         let since = previous.map_or(now, |outage| outage.since);
         let predates_restart = previous.is_some_and(|outage| outage.predates_restart);

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use cluster_types::{Node, NodeName, Now, internal::later};
 
-use super::{damping::Damping, evidence::ProbeStatus, paths::Paths};
+use super::{damping::Damping, evidence::Verdict, paths::Paths};
 use crate::{
-    connections::Sighting,
-    discovery::{Living, ReportedNode},
+    connections::ConnectionVerdict,
+    discovery::{LiveIncarnation, ReportedNode},
     member::Member,
     observation::{Liveness, Observation},
 };
@@ -32,7 +32,7 @@ pub(super) struct Record {
     /// Description in the answers to the failure detector, while they arrive. They may be of another incarnation.
     answer: Option<Node>,
     /// The failure detector's last result for the incarnation in `description`. A current answer overrides it.
-    last: LastResult,
+    last: LastVerdict,
     /// When the failure detector last reported a departure. Heartbeats from before then are out of date.
     departed_at: Option<Instant>,
     damping: Damping,
@@ -47,7 +47,7 @@ pub(super) struct Record {
 
 /// What the failure detector last found out about the current incarnation.
 #[derive(Debug, Clone, Copy, Default)]
-enum LastResult {
+enum LastVerdict {
     /// There is no result yet, or the failure detector doesn't watch the member.
     #[default]
     None,
@@ -66,9 +66,9 @@ impl Record {
     /// probe.
     pub(super) fn restore(saved: &Member, description: Node, is_unanswered: bool, now: Now) -> Self {
         let last = match saved.evidence.liveness {
-            Some(liveness) => LastResult::Dead { liveness, since: now },
-            None if saved.evidence.answered => LastResult::Answered,
-            None => LastResult::None,
+            Some(liveness) => LastVerdict::Dead { liveness, since: now },
+            None if saved.evidence.answered => LastVerdict::Answered,
+            None => LastVerdict::None,
         };
         let saved_until = saved.is_up().then(|| later(now.instant, SAVED_INCARNATION_MAX));
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
@@ -92,7 +92,7 @@ impl Record {
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
         let is_outdated = heartbeat.is_some_and(|report| self.predates_departure(report));
         let mut heartbeat = match heartbeat {
-            Some(report) if !self.holds_back(report) => Some(&report.node),
+            Some(report) if !self.defers(report) => Some(&report.node),
             _ => None,
         };
 
@@ -109,7 +109,7 @@ impl Record {
         let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
 
         // The last heartbeat of a dead incarnation does not keep out an earlier one that answers (rule 8).
-        let is_dead = matches!(self.last, LastResult::Dead { .. }) && !has_changed;
+        let is_dead = matches!(self.last, LastVerdict::Dead { .. }) && !has_changed;
         match (self.answer.clone(), current) {
             (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() && !is_dead => {
                 self.adopt(heartbeat.clone());
@@ -123,7 +123,7 @@ impl Record {
         }
 
         if self.answers() {
-            self.last = LastResult::Answered;
+            self.last = LastVerdict::Answered;
         }
     }
 
@@ -139,7 +139,7 @@ impl Record {
     /// Whether to ignore a heartbeat for now, because it shows a later incarnation that the answers contradict.
     ///
     /// That incarnation may be real. Since we don't remember the heartbeat, it counts as news once the answers end.
-    fn holds_back(&self, heartbeat: &ReportedNode) -> bool {
+    fn defers(&self, heartbeat: &ReportedNode) -> bool {
         self.overrules(heartbeat)
             && self.answer.as_ref().is_none_or(|answer| heartbeat.node.incarnation() > answer.incarnation())
     }
@@ -149,8 +149,8 @@ impl Record {
         if self.description.is_some() && self.incarnation() != description.incarnation() {
             tracing::debug!(node = %description.name(), incarnation = description.incarnation(), "incarnation changed");
             self.damping = Damping::default();
-            if !matches!(self.last, LastResult::None) {
-                self.last = LastResult::Unanswered;
+            if !matches!(self.last, LastVerdict::None) {
+                self.last = LastVerdict::Unanswered;
             }
         }
         self.description = Some(description);
@@ -192,8 +192,8 @@ impl Record {
                 }
 
                 // A changed verdict doesn't restart the time until the member is removed.
-                let since = if let LastResult::Dead { since, .. } = self.last { since } else { now };
-                self.last = LastResult::Dead { liveness, since };
+                let since = if let LastVerdict::Dead { since, .. } = self.last { since } else { now };
+                self.last = LastVerdict::Dead { liveness, since };
             }
             Observation::Left { incarnation } => self.handle_departure(incarnation, now),
             Observation::Unanswered => self.handle_unanswered(),
@@ -211,29 +211,29 @@ impl Record {
         self.description = self.description.take().map(Node::with_left);
         self.departed_at = Some(now.instant);
         self.damping = Damping::default();
-        if !matches!(self.last, LastResult::Dead { .. }) {
-            self.last = LastResult::Dead { liveness: Liveness::Stopped, since: now };
+        if !matches!(self.last, LastVerdict::Dead { .. }) {
+            self.last = LastVerdict::Dead { liveness: Liveness::Stopped, since: now };
         }
     }
 
     /// Handles a new connection. An incarnation that has left and stopped can't have opened it, so a later one must be
     /// running without a daemon.
     pub(super) fn handle_handshake(&mut self) {
-        let has_ended = matches!(self.last, LastResult::Dead { .. }) && self.heartbeat.is_none();
+        let has_ended = matches!(self.last, LastVerdict::Dead { .. }) && self.heartbeat.is_none();
         self.description.take_if(|description| has_ended && description.has_left());
     }
 
     fn handle_unanswered(&mut self) {
         self.last = match self.last {
-            LastResult::None => LastResult::Unanswered,
-            LastResult::Answered => LastResult::UnansweredSinceRestart,
+            LastVerdict::None => LastVerdict::Unanswered,
+            LastVerdict::Answered => LastVerdict::UnansweredSinceRestart,
             last => last,
         };
     }
 
     /// Whether the member became unreachable at or after this time.
     pub(super) fn is_lost_since(&self, time: Instant) -> bool {
-        matches!(self.last, LastResult::Dead { liveness: Liveness::Unreachable, since } if since.instant >= time)
+        matches!(self.last, LastVerdict::Dead { liveness: Liveness::Unreachable, since } if since.instant >= time)
     }
 
     /// Forgets the losses of the member. Returns whether it was damped.
@@ -244,7 +244,7 @@ impl Record {
     /// Forgets the results of the failure detector, because it no longer watches the member.
     pub(super) fn unwatch(&mut self) {
         self.answer = None;
-        self.last = LastResult::None;
+        self.last = LastVerdict::None;
         self.damping = Damping::default();
         self.paths = Paths::default();
     }
@@ -275,26 +275,26 @@ impl Record {
     }
 
     /// Returns the result of the failure detector for a member that it watches.
-    pub(super) fn probe(&self) -> ProbeStatus {
+    pub(super) fn verdict(&self) -> Verdict {
         let is_damped = self.damping.is_damped();
         if self.answers() {
-            return ProbeStatus::Alive { is_damped };
+            return Verdict::Alive { is_damped };
         }
 
         match self.last {
-            LastResult::None | LastResult::Answered => ProbeStatus::Pending,
-            LastResult::Unanswered => ProbeStatus::Unanswered,
-            LastResult::UnansweredSinceRestart => ProbeStatus::UnansweredSinceRestart,
-            LastResult::Dead { liveness, since } => ProbeStatus::Dead { liveness, since, is_damped },
+            LastVerdict::None | LastVerdict::Answered => Verdict::Pending,
+            LastVerdict::Unanswered => Verdict::Unanswered,
+            LastVerdict::UnansweredSinceRestart => Verdict::UnansweredSinceRestart,
+            LastVerdict::Dead { liveness, since } => Verdict::Dead { liveness, since, is_damped },
         }
     }
 
     /// Returns which incarnation answers, or was last seen on a machine that is unreachable now.
-    pub(super) fn sighting(&self) -> Option<Sighting> {
+    pub(super) fn connection_verdict(&self) -> Option<ConnectionVerdict> {
         match (&self.answer, self.last) {
-            (Some(answer), _) => answer.incarnation().map(Sighting::Answers),
-            (None, LastResult::Dead { liveness: Liveness::Unreachable, .. }) => {
-                self.incarnation().map(Sighting::Unreachable)
+            (Some(answer), _) => answer.incarnation().map(ConnectionVerdict::Answers),
+            (None, LastVerdict::Dead { liveness: Liveness::Unreachable, .. }) => {
+                self.incarnation().map(ConnectionVerdict::Unreachable)
             }
             _ => None,
         }
@@ -307,13 +307,13 @@ impl Record {
 
     /// Whether the current incarnation has answered the failure detector at some time.
     pub(super) fn has_answered(&self) -> bool {
-        !matches!(self.last, LastResult::None | LastResult::Unanswered)
+        !matches!(self.last, LastVerdict::None | LastVerdict::Unanswered)
     }
 
     /// Returns the evidence that the member is alive, which protects it from outdated or forged leave messages.
-    pub(super) fn living(&self, now: Instant) -> Living {
+    pub(super) fn live_incarnation(&self, now: Instant) -> LiveIncarnation {
         let lives = self.answers() || self.saved_until.is_some_and(|until| now < until);
-        Living {
+        LiveIncarnation {
             incarnation: if lives { self.incarnation() } else { None },
             is_protected: self.is_protected(),
         }
@@ -326,7 +326,7 @@ impl Record {
 
     /// Whether the member answers, or did before the restart and is still on its first probe.
     fn is_protected(&self) -> bool {
-        self.answer.as_ref().map_or(matches!(self.last, LastResult::Answered), |answer| !answer.has_left())
+        self.answer.as_ref().map_or(matches!(self.last, LastVerdict::Answered), |answer| !answer.has_left())
     }
 
     fn answers(&self) -> bool {

@@ -81,7 +81,7 @@ impl Membership {
             if !self.own_services.contains_key(&member.name) {
                 topology.restore_answer();
             }
-            self.holders.add(&member.name, &report.name);
+            self.reporters.add(&member.name, &report.name);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, inferred.connection, report.since, now);
             }

@@ -594,7 +594,7 @@ impl Scenario {
         self.events.extend(self.membership.take_events());
         for (name, topology) in &self.membership.topologies {
             assert_eq!(self.membership.statuses[name].missing, topology.missing(), "the status is outdated");
-            assert!(topology.names().all(|node| self.membership.holders.of(node).contains(name)));
+            assert!(topology.names().all(|node| self.membership.reporters.of(node).contains(name)));
         }
     }
 

@@ -426,7 +426,7 @@ impl World {
     fn observe(&mut self) {
         for (name, topology) in &self.membership.topologies {
             assert_eq!(self.membership.statuses[name].missing, topology.missing(), "the status is outdated");
-            assert!(topology.names().all(|node| self.membership.holders.of(node).contains(name)));
+            assert!(topology.names().all(|node| self.membership.reporters.of(node).contains(name)));
         }
         let events = self.membership.take_events();
         let effects = self.membership.take_effects();
