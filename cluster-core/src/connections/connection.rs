@@ -1,7 +1,7 @@
 //! The state machine for the connection to one node. Nothing outside this file changes a connection.
 //!
-//! It reconciles what the topologies want (the [`ConnectionGoal`]) with what the connector reports. [`State`] says what each
-//! state means, and the [crate documentation](crate#terms) defines heartbeats and incarnations.
+//! It reconciles what the topologies want (the [`ConnectionGoal`]) with what the connector reports. [`State`] says what
+//! each state means, and the [crate documentation](crate#terms) defines heartbeats and incarnations.
 //!
 //! | from | input | to |
 //! |---|---|---|
@@ -16,8 +16,8 @@
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
 //! | `Unknown` | [`UNKNOWN_MAX`] passes | `Down` |
 //!
-//! While the connection to a [dropped](ConnectionGoal::is_dropped) node is `Up`, the connector is asked again and again to
-//! close it if the machine is dead. That changes no state until the connector reports the end.
+//! While the connection to a [dropped](ConnectionGoal::is_dropped) node is `Up`, the connector is asked again and again
+//! to close it if the machine is dead. That changes no state until the connector reports the end.
 
 use std::{
     collections::VecDeque,
@@ -379,7 +379,8 @@ impl Connection {
                         );
                     }
                     Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
-                    // The machine is back. A command that fails because there's nothing left to close must not keep it out.
+                    // The machine is back. A command that fails because there's nothing left to close must not keep it
+                    // out.
                     Outcome::Failed(reason)
                         if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialed() =>
                     {

@@ -42,8 +42,8 @@ pub(super) struct Downtime {
     pub(super) redials_without_heartbeat: bool,
 }
 
-/// Marks a connection that doesn't count as up, because its machine has been unreachable. A dead machine can't close its
-/// connections, so they still look open from here.
+/// Marks a connection that doesn't count as up, because its machine has been unreachable. A dead machine can't close
+/// its connections, so they still look open from here.
 ///
 /// We normally close such a connection. If its connector [keeps](ConnectionLifetime::Member) it, the mark stays until
 /// the same incarnation answers, the connection ends, or [`MAYBE_DEAD_MAX`] has passed. Just any answer isn't enough,
@@ -106,8 +106,8 @@ impl MaybeDead {
 
     /// Returns what is left of the mark once an incarnation has answered the failure detector.
     ///
-    /// The one that had the connection removes it. After an answer from any other, only the connection's end or the time
-    /// limit can.
+    /// The one that had the connection removes it. After an answer from any other, only the connection's end or the
+    /// time limit can.
     pub(super) fn after_answer(self, incarnation: u64) -> Option<Self> {
         (self.incarnation != Some(incarnation)).then_some(Self { incarnation: None, ..self })
     }

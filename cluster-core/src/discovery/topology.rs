@@ -260,7 +260,8 @@ impl Topology {
         if std::mem::replace(&mut self.trouble, trouble) == trouble { Vec::new() } else { self.pause(now) }
     }
 
-    /// Stops the timers of the missing nodes whose parts fail, and restarts the others (rule 3). Returns those nodes.
+    /// Stops the timers of the missing nodes whose parts fail, and restarts the others (the failed-source rule).
+    /// Returns those nodes.
     pub(super) fn pause(&mut self, now: Instant) -> Vec<NodeChange> {
         let is_outage = self.trouble == Trouble::Outage && self.parts.find(None).is_some();
         let are_complete = self.parts.are_complete();
@@ -289,7 +290,7 @@ impl Topology {
         self.awaits_list
     }
 
-    /// Whether a node counts as leaving because the lists have dropped it (rule 2). Some sources, such as Nomad, remove
+    /// Whether a node counts as leaving because the lists have dropped it. Some sources, such as Nomad, remove
     /// a node before it stops, and it must not get requests while it shuts down.
     pub(crate) fn is_leaving(&self, node: &ReportedNode) -> bool {
         self.missing_is_leaving && node.has_dropped_out()

@@ -1,5 +1,5 @@
 //! Flap damping for the failure detector: a member that keeps becoming unreachable stays down for a while.
-//! This is part of rule 9 in `docs/reference/membership.md`.
+//! This is part of the dead-member rule in `docs/reference/membership.md`.
 
 use std::time::{Duration, Instant};
 

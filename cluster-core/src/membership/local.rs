@@ -1,7 +1,7 @@
 //! Gathers the evidence about the local node, and completes its member.
 //!
 //! The topologies track the local node like any other, and [`decide`](super::decision::decide) judges it by the same
-//! rules, so that all daemons agree (rule 6). What differs is the evidence:
+//! rules, so that all daemons agree. What differs is the evidence:
 //!
 //! - The daemon has no doubt that its own node lives, so the node counts as answering and as connected.
 //! - A daemon doesn't hear its own heartbeats, so a topology that announces the node counts as reporting it.

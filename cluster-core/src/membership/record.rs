@@ -5,7 +5,7 @@
 //! disagree, and around a restart they can even come from different incarnations. The [`Record`] picks the description
 //! to believe, and keeps the detector's results tied to that incarnation.
 //!
-//! Rule numbers refer to `docs/reference/membership.md`, and the [crate documentation](crate#terms) defines the terms.
+//! `docs/reference/membership.md` has the rules, and the [crate documentation](crate#terms) defines the terms.
 
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ impl Record {
     ///
     /// The failure detector is the better channel: it repairs lost updates, and notices sooner when an incarnation
     /// ends. So while the node answers, a heartbeat only counts if it's the first to show a later incarnation. Each
-    /// channel has already chosen between overlapping incarnations (rule 7).
+    /// channel has already chosen between overlapping incarnations (the return rule).
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
         let is_outdated = heartbeat.is_some_and(|report| self.predates_departure(report));
         let mut heartbeat = match heartbeat {
@@ -108,7 +108,7 @@ impl Record {
         self.heartbeat = heartbeat.cloned();
         let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
 
-        // The last heartbeat of a dead incarnation does not keep out an earlier one that answers (rule 8).
+        // The last heartbeat of a dead incarnation does not keep out an earlier one that answers (the return rule).
         let is_dead = matches!(self.last, LastVerdict::Dead { .. }) && !has_changed;
         match (self.answer.clone(), current) {
             (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() && !is_dead => {

@@ -1,4 +1,4 @@
-//! Rule 9: what happens to a connection when the failure detector loses its member.
+//! The dead-member rule: what happens to a connection when the failure detector loses its member.
 
 use cluster_types::Allow;
 

@@ -249,7 +249,7 @@ proptest! {
         world.check_replay(pick);
     }
 
-    /// Rule 6: the lists always treat `twin` as they treat the local node, and gossip keeps both. So whatever the daemon
+    /// The lists always treat `twin` as they treat the local node, and gossip keeps both. So whatever the daemon
     /// says about `twin` is what the other daemons say about its own node.
     #[test]
     #[ignore = "make test-long"]

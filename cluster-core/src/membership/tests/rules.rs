@@ -13,7 +13,8 @@ use crate::{
     member::{Member, MemberState},
 };
 
-/// Checks rule 1: a node that leaves is removed immediately. Rule 8: a reported node is always accepted.
+/// Checks the leave rule: a node that leaves is removed immediately. The return rule: a reported node is always
+/// accepted.
 pub(super) fn check_report(membership: &Membership, op: &Op) {
     let (topology, upserts, removals) = match op {
         Op::Complete(topology, upserts, _)
@@ -50,7 +51,8 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
     }
 }
 
-/// Checks that each member shows the decision about its current evidence. Rule 6: a node is a member while a topology reports it.
+/// Checks that each member shows the decision about its current evidence. The last-topology rule: a node is a member
+/// while a topology reports it.
 pub(super) fn check_members(membership: &Membership) {
     for (name, topology) in &membership.topologies {
         for node in topology.names() {
@@ -69,7 +71,7 @@ pub(super) fn check_members(membership: &Membership) {
     }
 }
 
-/// Checks rule 7: `node_up` and `node_down` are sent exactly when a member enters or leaves the state `up`.
+/// Checks the event rule: `node_up` and `node_down` are sent exactly when a member enters or leaves the state `up`.
 pub(super) fn check_event(event: &Event, before: Option<&Member>) {
     let is_up = |member: Option<&Member>| member.is_some_and(|member| member.state == MemberState::Up);
     let (was_up, is_up) = (is_up(before), is_up(event.member.as_deref()));
@@ -80,8 +82,8 @@ pub(super) fn check_event(event: &Event, before: Option<&Member>) {
     assert!(!was_up || !event.member.as_deref().is_some_and(is_discovered), "{event:?}");
 }
 
-/// Checks rules 2 and 5, long after the last report: no node is missing from a part that answers, and no silent node is
-/// down.
+/// Checks the prune and silence rules, long after the last report: no node is missing from a part that answers, and no
+/// silent node is down.
 pub(super) fn check_removals(membership: &Membership) {
     for topology in membership.topologies.values().filter(|topology| !topology.spec.prune.never) {
         for (node, reported) in topology.unconfirmed().filter(|(_, reported)| !reported.is_paused()) {

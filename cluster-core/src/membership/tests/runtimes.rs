@@ -1,4 +1,4 @@
-//! Rule 10: Erlang nodes in a cluster with other runtimes.
+//! The runtime rule: Erlang nodes in a cluster with other runtimes.
 
 use cluster_types::Allow;
 
