@@ -5,6 +5,8 @@
 %% it is started again with the last members, so that the application notices nothing.
 -module(cluster_host).
 -behaviour(gen_server).
+%% Names the layout of `#state{}`, which tells `code_change/3` what a downgrade needs.
+-vsn(nested_daemon).
 
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
@@ -63,13 +65,9 @@
                   }.
 -type ready_event() :: #{type := ready_changed, nodes := [node()]}.
 
-%% Longest piece of a line that the port delivers.
--define(LINE_BYTES, 65536).
 %% Wait before the first restart, and the longest wait. Each wait is four times as long as the one before.
 -define(RESTART_MS_MIN, 250).
 -define(RESTART_MS_MAX, 60000).
-%% Time limit for sending the leave message.
--define(LEAVE_MS_MAX, 4000).
 %% The process receives a ping with each tick, and hangs if it does not answer for this number of ticks. Ticks
 %% are counted instead of time, so that a pause of the whole machine is not taken for a hang.
 -define(TICK_MS,              1000).
@@ -82,12 +80,15 @@
 -define(SERVER_RESTART_MS, 50).
 %% The longest timeout that `receive` accepts, which is 49 days.
 -define(RECEIVE_MS_MAX, 16#FFFFFFFF).
-%% Callers of `explain` and `command` that wait for an answer. Earlier ones have exceeded their time limit.
--define(ASKING_MAX, 100).
 %% `doctor` gives each of its slow checks 10 s.
 -define(COMMAND_MS_MAX, 120000).
 -define(NOT_RUNNING,    <<"cluster-host does not run: see the log of this node">>).
 -define(NOT_ANSWERING,  <<"cluster-host does not answer: it is started again if this lasts">>).
+%% The fields of `#state{}` in the versions without `cluster_host_daemon`.
+-define(FLAT_FIELDS,
+        [options, functions, guard, port, local, unanswered_ticks, is_resuming, ticked, continued, requests, setbacks,
+         stopped, telemetry, line, started, restarts, members, census, starter, cookie, directory, subscribers, waiting,
+         asking, update, updating]).
 
 %% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
 -record(state, {
@@ -95,25 +96,20 @@
           functions :: cluster_host_secret:hidden(map()),
           %% Status of the option `disconnect_after`.
           guard = off :: cluster_host_guard_status:state(),
-          port :: port() | undefined,
+          daemon = down :: down | cluster_host_daemon:daemon(),
           %% Name of this node at the last start of the process.
           local :: node() | undefined,
-          unanswered_ticks = 0 :: non_neg_integer(),
           %% From the end of one process until the next one has tried each node, the members are those of the old one.
           is_resuming = false :: boolean(),
           %% Time of the last tick, and of the last one that was late because this node was paused.
           ticked = erlang:monotonic_time(millisecond) :: integer(),
           continued :: integer() | undefined,
-          %% Running requests by their processes.
-          requests = #{} :: #{pid() => map()},
           %% What the next attempt to connect a member has to know. `true` means that the member may be paused, because its
           %% connection was lost or the last attempt got no answer.
           setbacks = #{} :: #{binary() => true | cluster_host_connector:refusal()},
           %% Members that stopped in an orderly way, and have not connected since.
           stopped = #{} :: #{binary() => true},
           telemetry :: pid(),
-          %% Beginning of an incomplete line.
-          line = [] :: iodata(),
           %% Time of the last start, and number of restarts in a row.
           started = 0 :: integer(),
           restarts = 0 :: non_neg_integer(),
@@ -122,20 +118,12 @@
           census = cluster_host_census:new() :: cluster_host_census:census(),
           %% Process that waits for the first connection attempts.
           starter :: reference(),
-          %% The cookie, if the configuration of the process contains it.
-          cookie :: cluster_host_secret:hidden(atom()) | undefined,
-          %% Directory of this version of the package at the last start of the process.
-          directory :: file:filename() | {error, bad_name} | undefined,
           %% Monitors of the subscribers.
           subscribers = #{} :: #{pid() => reference()},
           %% Callers of `await_members` by their aliases, each with its count and our monitor of it.
           waiting = #{} :: #{reference() => {pos_integer(), reference()}},
-          %% Callers of `explain` by the name of the node, and of `command` by the ID of their message.
-          asking = [] :: [{binary() | pos_integer(), gen_server:from()}],
           %% Changes of this node that the process has accepted, for its next start.
-          update = #{draining => false, attributes => #{}} :: map(),
-          %% Changes without an answer, oldest first. Each caller waits for its answer.
-          updating = [] :: [{map(), gen_server:from()}]
+          update = #{draining => false, attributes => #{}} :: map()
          }).
 
 
@@ -401,23 +389,24 @@ handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) ->
     {reply, ok, State#state{subscribers = Subscribers#{Pid => monitor(process, Pid)}}};
 handle_call(disconnect_status, _From, State) ->
     {reply, cluster_host_guard_status:status(State#state.guard), State};
-handle_call({Question, _}, _From, #state{port = undefined} = State) when Question =:= explain; Question =:= command ->
+handle_call({Question, _}, _From, #state{daemon = down} = State) when Question =:= explain; Question =:= command ->
     {reply, ?NOT_RUNNING, State};
-handle_call({explain, Node}, From, State) ->
-    {noreply, ask(#{type => explain, node => Node}, {Node, From}, State)};
-handle_call({command, Arguments}, From, State) ->
+handle_call({explain, Node}, From, #state{daemon = Daemon} = State) ->
+    Message = #{type => explain, node => Node},
+    {noreply, State#state{daemon = cluster_host_daemon:ask(Message, Node, From, Daemon)}};
+handle_call({command, Arguments}, From, #state{daemon = Daemon} = State) ->
     Id = erlang:unique_integer([positive]),
-    {noreply, ask(#{type => command, id => Id, arguments => Arguments}, {Id, From}, State)};
-handle_call({update, _}, _From, #state{port = undefined} = State) ->
+    Message = #{type => command, id => Id, arguments => Arguments},
+    {noreply, State#state{daemon = cluster_host_daemon:ask(Message, Id, From, Daemon)}};
+handle_call({update, _}, _From, #state{daemon = down} = State) ->
     {reply, {error, ?NOT_RUNNING}, State};
-handle_call({update, Update}, From, #state{updating = Updating} = State) ->
-    send(#{type => update, update => Update}, State),
-    {noreply, State#state{updating = Updating ++ [{Update, From}]}};
+handle_call({update, Update}, From, #state{daemon = Daemon} = State) ->
+    {noreply, State#state{daemon = cluster_host_daemon:update(Update, From, Daemon)}};
 handle_call(_, _From, State) ->
     {reply, {error, unknown_call}, State}.
 
 
-handle_cast({result, Pid, Result}, State) ->
+handle_cast({result, Pid, Result}, #state{daemon = Daemon} = State) when Daemon =/= down ->
     {noreply, finish_request(Pid, Result, State)};
 handle_cast({stop_waiting, Alias}, State) ->
     {noreply, stop_waiting(Alias, State)};
@@ -433,7 +422,7 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 
-handle_info(start, #state{port = undefined} = State) ->
+handle_info(start, #state{daemon = down} = State) ->
     case is_stopping() of
         false ->
             Started = start(State),
@@ -443,19 +432,20 @@ handle_info(start, #state{port = undefined} = State) ->
             cluster_host_instance:started(State#state.starter),
             {noreply, State}
     end;
-handle_info({Port, {data, {noeol, Part}}}, #state{port = Port, line = Line} = State) ->
-    {noreply, State#state{line = [Line | Part]}};
-handle_info({Port, {data, {eol, Part}}}, #state{port = Port, line = Line} = State) ->
-    {noreply, wake_waiters(handle_line(iolist_to_binary([Line | Part]), State#state{line = []}))};
-handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
-    {noreply, restart("cluster-host ended with status ~b", [Status], State)};
-handle_info({'EXIT', Port, Reason}, #state{port = Port} = State) ->
-    {noreply, restart("cluster-host closed its standard input: ~tp", [Reason], State)};
+handle_info({Port, Event}, State) when is_port(Port) ->
+    {noreply, handle_port(Port, Event, State)};
+handle_info({'EXIT', Port, Reason}, State) when is_port(Port) ->
+    {noreply, handle_port(Port, {exit, Reason}, State)};
 handle_info({'EXIT', Pid, _}, #state{telemetry = Pid} = State) ->
     {noreply, State#state{telemetry = cluster_host_telemetry:start_link()}};
-handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_map_key(Pid, Requests) ->
-    Error = <<"the process of the function ended: ", (cluster_host_connector:tag(Reason))/binary>>,
-    {noreply, finish_request(Pid, #{error => Error}, State)};
+handle_info({'EXIT', Pid, Reason}, #state{daemon = Daemon} = State) when Daemon =/= down ->
+    case cluster_host_daemon:has_request(Pid, Daemon) of
+        true ->
+            Error = <<"the process of the function ended: ", (cluster_host_connector:tag(Reason))/binary>>,
+            {noreply, finish_request(Pid, #{error => Error}, State)};
+        false ->
+            {noreply, State}
+    end;
 handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
     report_counts(State),
@@ -495,26 +485,54 @@ handle_info(_, State) ->
     {noreply, State}.
 
 
-code_change(_Version, State, _Extra) ->
-    {ok, State}.
+code_change({down, Version}, #state{daemon = Daemon} = State, _Extra) when Version =/= nested_daemon ->
+    Own = maps:from_list(lists:zip(record_info(fields, state), tl(tuple_to_list(State)))),
+    {ok, to_state(?FLAT_FIELDS, maps:merge(Own, cluster_host_daemon:to_map(Daemon)))};
+code_change(_Version, #state{} = State, _Extra) ->
+    {ok, State};
+code_change(_Version, Flat, _Extra) ->
+    Fields = maps:from_list(lists:zip(?FLAT_FIELDS, tl(tuple_to_list(Flat)))),
+    {ok, to_state(record_info(fields, state), Fields#{daemon => cluster_host_daemon:from_map(Fields)})}.
 
 
-terminate(_Reason, #state{port = Port} = State) ->
-    case is_port(Port) andalso is_stopping() of
+-spec to_state([atom()], map()) -> tuple().
+to_state(Names, Fields) ->
+    list_to_tuple([state | [ maps:get(Name, Fields) || Name <- Names ]]).
+
+
+terminate(_Reason, #state{daemon = Daemon} = State) ->
+    case Daemon =/= down andalso is_stopping() of
         true ->
             %% Most strategies have no leave message.
             gen_server:abcast(nodes(connected), ?MODULE, {stopping, atom_to_binary(node(), utf8)}),
-            send(#{type => leave}, State),
-            receive
-                {Port, {exit_status, _}} -> ok
-            after
-                ?LEAVE_MS_MAX ->
-                    kill(Port)
-            end;
+            cluster_host_daemon:leave(Daemon);
         false ->
             ok
     end,
     close(State).
+
+
+%% An earlier daemon's last messages can still arrive after we have closed its port.
+-spec handle_port(port(), term(), #state{}) -> #state{}.
+handle_port(Port, Event, #state{daemon = Daemon} = State) ->
+    case Daemon =/= down andalso cluster_host_daemon:port(Daemon) =:= Port of
+        true -> handle_daemon(Event, State);
+        false -> State
+    end.
+
+
+-spec handle_daemon(term(), #state{}) -> #state{}.
+handle_daemon({data, Data}, State) ->
+    case cluster_host_daemon:read(Data, State#state.daemon) of
+        {incomplete, Daemon} -> State#state{daemon = Daemon};
+        {Line, Daemon} -> wake_waiters(handle_line(Line, State#state{daemon = Daemon}))
+    end;
+handle_daemon({exit_status, Status}, State) ->
+    restart("cluster-host ended with status ~b", [Status], State);
+handle_daemon({exit, Reason}, State) ->
+    restart("cluster-host closed its standard input: ~tp", [Reason], State);
+handle_daemon(_, State) ->
+    State.
 
 
 wake_waiters(#state{waiting = Waiting} = State) ->
@@ -562,9 +580,13 @@ correct_member(Member, _) ->
 
 %% While the process does not answer, its members can be out of date. If all topologies have the usual
 %% functions, the connections of Erlang show which members are no longer up.
-needs_correction(#state{port = Port, unanswered_ticks = 0, is_resuming = false}) when is_port(Port) ->
-    false;
-needs_correction(#state{functions = Hidden}) ->
+needs_correction(#state{daemon = Daemon, is_resuming = IsResuming} = State) ->
+    IsOutOfDate = Daemon =:= down orelse IsResuming orelse cluster_host_daemon:unanswered_ticks(Daemon) > 0,
+    IsOutOfDate andalso has_usual_functions(State).
+
+
+-spec has_usual_functions(#state{}) -> boolean().
+has_usual_functions(#state{functions = Hidden}) ->
     #{nil := Usual} = Functions = cluster_host_secret:reveal(Hidden),
     Transport = fun(Each) -> maps:with([connect, list_nodes], Each) end,
     lists:usort(lists:map(Transport, maps:values(Functions))) =:= [Transport(Usual)].
@@ -574,17 +596,6 @@ needs_correction(#state{functions = Hidden}) ->
 report_counts(#state{options = Options, telemetry = Telemetry, census = Census}) ->
     Instance = maps:get(name, cluster_host_secret:reveal(Options), ?MODULE),
     cluster_host_telemetry:notify(Telemetry, members, cluster_host_census:states(Census), #{name => Instance}).
-
-
-ask(Message, Caller, #state{asking = Asking} = State) ->
-    send(Message, State),
-    State#state{asking = lists:sublist([Caller | Asking], ?ASKING_MAX)}.
-
-
-answer(Key, Answer, #state{asking = Asking} = State) ->
-    {Answered, Others} = lists:partition(fun({Asked, _}) -> Asked =:= Key end, Asking),
-    reply_to_all(Answered, Answer),
-    State#state{asking = Others}.
 
 
 announces_readiness(#state{options = Options}) ->
@@ -601,38 +612,27 @@ is_stopping() ->
 
 start(#state{members = Members} = State) ->
     Options = cluster_host_config:in_use(cluster_host_secret:reveal(State#state.options)),
-    Cookie =
-        case cluster_host_config:uses_cookie(Options) of
-            true -> cluster_host_secret:hide(erlang:get_cookie());
-            false -> undefined
-        end,
+    Environment = cluster_host_daemon:environment(Options),
     Guard =
         case {cluster_host_config:is_guarded(Options), State#state.guard} of
             {false, _} -> off;
             {true, off} -> cluster_host_guard_status:new();
             {true, Earlier} -> Earlier
         end,
-    Started = renew_guard(State#state{
-                            started = erlang:monotonic_time(millisecond),
-                            local = node(),
-                            cookie = Cookie,
-                            directory = code:lib_dir(cluster_host),
-                            guard = Guard
-                           }),
+    Started = renew_guard(State#state{started = erlang:monotonic_time(millisecond), local = node(), guard = Guard}),
     {Program, Arguments} = cluster_host_config:program(Options),
-    %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
-    Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
-    Settings = [{args, Arguments}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
     try
         Message = cluster_host_config:start_message(Options),
-        Port = open_port({spawn_executable, Program}, Settings),
+        Daemon = cluster_host_daemon:open(Program, Arguments, Environment),
+        Running = Started#state{daemon = Daemon},
         Resumed = #{incarnation => incarnation(), members => maps:values(Members), update => State#state.update},
-        send_to(Port, maps:merge(maps:merge(Message, Resumed), readiness(State))),
+        send(maps:merge(maps:merge(Message, Resumed), readiness(State)), Running),
+        Port = cluster_host_daemon:port(Daemon),
         cluster_host_keep_alive:start(Port),
         watch_for_outages(Port, Options),
-        send_visible_nodes([], Started#state{port = Port}),
-        watch_endpoints(Port),
-        Started#state{port = Port}
+        send_visible_nodes([], Running),
+        watch_endpoints(Running),
+        Running
     catch
         error:Reason when is_atom(Reason) ->
             restart("cannot start ~ts: ~ts", [Program, file:format_error(Reason)], Started);
@@ -648,9 +648,9 @@ load_modules() ->
     lists:foreach(fun code:ensure_loaded/1, [dist_util, telemetry, cluster_host_event]).
 
 
--spec watch_endpoints(port()) -> ok.
-watch_endpoints(Port) ->
-    lists:foreach(fun(Watch) -> send_to(Port, Watch) end, cluster_host_endpoints:messages()).
+-spec watch_endpoints(#state{}) -> ok.
+watch_endpoints(State) ->
+    lists:foreach(fun(Watch) -> send(Watch, State) end, cluster_host_endpoints:messages()).
 
 
 readiness(State) ->
@@ -674,10 +674,10 @@ rename(#state{members = Members} = State) ->
 
 renew_guard(#state{guard = off} = State) ->
     State;
-renew_guard(#state{guard = Guard} = State) ->
+renew_guard(#state{guard = Guard, daemon = Daemon} = State) ->
     cluster_host_guard:enable(),
     Warned = State#state{guard = cluster_host_guard_status:warn(Guard)},
-    case State#state.unanswered_ticks < ?STATUS_TICKS_MAX of
+    case Daemon =:= down orelse cluster_host_daemon:unanswered_ticks(Daemon) < ?STATUS_TICKS_MAX of
         true -> Warned;
         false -> set_obstacles(#{}, Warned)
     end.
@@ -717,44 +717,39 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
 
 
 %% Closes the standard input of the process, and ends all work for it.
-close(#state{port = Port, requests = Requests, asking = Asking} = State) ->
-    try port_close(Port) catch error:badarg -> false end,
-    lists:foreach(fun(Pid) -> exit(Pid, kill) end, maps:keys(Requests)),
-    reply_to_all(Asking, ?NOT_RUNNING),
+close(#state{daemon = Daemon} = State) ->
     cluster_host_endpoints:expire(?NOT_RUNNING),
-    reply_to_all(State#state.updating, {error, ?NOT_RUNNING}),
-
-    Idle = State#state{requests = #{}, asking = [], updating = []},
-    set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0, is_resuming = true}).
-
-
-reply_to_all(Waiting, Reply) ->
-    lists:foreach(fun({_, From}) -> gen_server:reply(From, Reply) end, Waiting).
+    Daemon =:= down orelse cluster_host_daemon:close(?NOT_RUNNING, Daemon),
+    set_obstacles(#{}, State#state{daemon = down, is_resuming = true}).
 
 
 %% Starts the process again if it has an old cookie, or is the program from before an upgrade of the package. No message
 %% reports these changes. The wait lets the old process release its ports.
-follow_environment(#state{port = Port, cookie = Cookie, directory = Directory} = State) when is_port(Port) ->
-    HasCookie = Cookie =:= undefined orelse cluster_host_secret:reveal(Cookie) =:= erlang:get_cookie(),
-    case HasCookie andalso lists:member(code:lib_dir(cluster_host), [Directory, {error, bad_name}]) of
+follow_environment(#state{daemon = Daemon} = State) ->
+    case Daemon =/= down andalso cluster_host_daemon:is_outdated(Daemon) of
         true ->
-            State;
-        false ->
             erlang:send_after(?RESTART_MS_MIN, self(), start),
-            close(State)
-    end;
-follow_environment(State) ->
-    State.
+            close(State);
+        false ->
+            State
+    end.
 
 
-check_answers(#state{port = undefined} = State) ->
+check_answers(#state{daemon = down} = State) ->
     State;
-check_answers(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = State) ->
-    kill(Port),
-    restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
-check_answers(#state{unanswered_ticks = Ticks} = State) ->
-    send(#{type => ping}, State),
-    Waiting = State#state{unanswered_ticks = Ticks + 1},
+check_answers(#state{daemon = Daemon} = State) ->
+    case cluster_host_daemon:unanswered_ticks(Daemon) of
+        ?UNANSWERED_TICKS_MAX ->
+            cluster_host_daemon:kill(Daemon),
+            restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
+        _ ->
+            ping(State)
+    end.
+
+
+-spec ping(#state{}) -> #state{}.
+ping(#state{daemon = Daemon} = State) ->
+    Waiting = State#state{daemon = cluster_host_daemon:ping(Daemon)},
     case absence(Waiting) of
         nil -> ok;
         Absence -> cluster_host_endpoints:expire(Absence)
@@ -763,33 +758,19 @@ check_answers(#state{unanswered_ticks = Ticks} = State) ->
 
 
 %% Returns why the process won't answer a new query soon, or `nil`.
-absence(#state{port = undefined}) -> ?NOT_RUNNING;
-absence(#state{unanswered_ticks = Ticks}) when Ticks >= ?ENDPOINTS_TICKS_MAX -> ?NOT_ANSWERING;
-absence(_) -> nil.
-
-
-%% The program of a port leads a process group. The group also contains cluster-host if the program is a
-%% script.
-kill(Port) ->
-    case erlang:port_info(Port, os_pid) of
-        {os_pid, Pid} -> os:cmd("kill -s KILL -- -" ++ integer_to_list(Pid));
-        undefined -> ok
+absence(#state{daemon = down}) ->
+    ?NOT_RUNNING;
+absence(#state{daemon = Daemon}) ->
+    case cluster_host_daemon:unanswered_ticks(Daemon) >= ?ENDPOINTS_TICKS_MAX of
+        true -> ?NOT_ANSWERING;
+        false -> nil
     end.
 
 
-send(_, #state{port = undefined}) ->
+send(_, #state{daemon = down}) ->
     false;
-send(Message, #state{port = Port}) ->
-    send_to(Port, Message).
-
-
-send_to(Port, Message) ->
-    try
-        port_command(Port, [cluster_host_json:encode(Message), $\n])
-    catch
-        %% The port has ended, and its last message is on the way.
-        error:badarg -> false
-    end.
+send(Message, #state{daemon = Daemon}) ->
+    cluster_host_daemon:send(Message, Daemon).
 
 
 handle_line(Line, State) ->
@@ -818,34 +799,33 @@ handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
     %% The process only sends changes, so it has to be asked for the endpoints that expired while it didn't answer.
     case absence(State) of
         nil -> ok;
-        _ -> watch_endpoints(State#state.port)
+        _ -> watch_endpoints(State)
     end,
-    set_obstacles(Message, State#state{unanswered_ticks = 0});
+    set_obstacles(Message, State#state{daemon = cluster_host_daemon:handle_pong(State#state.daemon)});
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
     Hint =
         case is_alone(State) of
             true -> "This node is a cluster of one, because it has no name, or nothing to discover.\n";
             false -> ""
         end,
-    answer(Node, iolist_to_binary([Hint, Text]), State);
+    State#state{daemon = cluster_host_daemon:answer(Node, iolist_to_binary([Hint, Text]), State#state.daemon)};
 handle_message(#{<<"type">> := <<"output">>, <<"id">> := Id, <<"status">> := Status, <<"text">> := Text}, State) ->
-    answer(Id, {Status, Text}, State);
+    State#state{daemon = cluster_host_daemon:answer(Id, {Status, Text}, State#state.daemon)};
 handle_message(#{<<"type">> := <<"endpoints">>} = Message, State) ->
     send(cluster_host_endpoints:next(Message), State),
     cluster_host_endpoints:handle_message(Message),
     State;
-handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil},
-               #state{updating = [{Update, From} | Updating]} = State) ->
-    gen_server:reply(From, ok),
-    #state{update = #{attributes := Before} = Earlier, options = Options} = State,
-    Configured = cluster_host_config:attribute_keys(cluster_host_secret:reveal(Options)),
-    IsNeeded = fun(Key, Value) -> Value =/= nil orelse lists:member(Key, Configured) end,
-    Attributes = maps:filter(IsNeeded, maps:merge(Before, maps:get(attributes, Update, #{}))),
-    State#state{update = (maps:merge(Earlier, Update))#{attributes := Attributes}, updating = Updating};
-handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error},
-               #state{updating = [{_, From} | Updating]} = State) ->
-    gen_server:reply(From, {error, Error}),
-    State#state{updating = Updating};
+handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error}, State) ->
+    case cluster_host_daemon:take_update(State#state.daemon) of
+        {Update, From, Daemon} when Error =:= nil ->
+            gen_server:reply(From, ok),
+            remember_update(Update, State#state{daemon = Daemon});
+        {_, From, Daemon} ->
+            gen_server:reply(From, {error, Error}),
+            State#state{daemon = Daemon};
+        error ->
+            State
+    end;
 handle_message(#{<<"type">> := <<"started">>} = Message, #state{starter = Starter} = State) ->
     cluster_host_instance:started(Starter),
     set_obstacles(Message, State#state{is_resuming = false});
@@ -855,24 +835,31 @@ handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{memb
 handle_message(#{<<"type">> := <<"close_connections">>, <<"nodes">> := Nodes}, State) ->
     spawn_opt(cluster_host_guard, close, [lists:map(fun cluster_host_event:atom/1, Nodes)], [{priority, high}]),
     State;
-handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = Requests} = State) ->
-    Cancelled = [ Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id ],
-    lists:foreach(fun(Pid) -> exit(Pid, kill) end, Cancelled),
-    State#state{requests = maps:without(Cancelled, Requests)};
+handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{daemon = Daemon} = State) ->
+    State#state{daemon = cluster_host_daemon:cancel_request(Id, Daemon)};
 handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
     case is_binary(maps:get(<<"node">>, Event, nil)) andalso (Member =/= nil orelse Type =:= <<"node_left">>) of
         true -> handle_event(Event, State);
         false -> State
     end;
-handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) ->
+handle_message(#{<<"id">> := _} = Request, #state{daemon = Daemon} = State) ->
     Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
     Server = self(),
     Marked = with_setback(Request#{is_guarded => cluster_host_guard_status:is_deciding(State#state.guard)}, State),
     Run = fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end,
     Pid = spawn_link(Run),
-    State#state{requests = Requests#{Pid => Request}};
+    State#state{daemon = cluster_host_daemon:add_request(Pid, Request, Daemon)};
 handle_message(_, State) ->
     State.
+
+
+%% Adds an accepted change to those that the next daemon starts with.
+-spec remember_update(map(), #state{}) -> #state{}.
+remember_update(Update, #state{update = #{attributes := Before} = Earlier, options = Options} = State) ->
+    Configured = cluster_host_config:attribute_keys(cluster_host_secret:reveal(Options)),
+    IsNeeded = fun(Key, Value) -> Value =/= nil orelse lists:member(Key, Configured) end,
+    Attributes = maps:filter(IsNeeded, maps:merge(Before, maps:get(attributes, Update, #{}))),
+    State#state{update = (maps:merge(Earlier, Update))#{attributes := Attributes}}.
 
 
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
@@ -891,15 +878,15 @@ broadcast(#{type := Type} = Event, #state{subscribers = Subscribers, telemetry =
 
 
 finish_request(Pid, Result, State) ->
-    case maps:take(Pid, State#state.requests) of
+    case cluster_host_daemon:take_request(Pid, State#state.daemon) of
         %% A check says nothing about the next attempt to connect, which has to remember a lost connection.
-        {#{<<"id">> := Id, <<"type">> := <<"disconnect_if_dead">>}, Requests} ->
+        {#{<<"id">> := Id, <<"type">> := <<"disconnect_if_dead">>}, Daemon} ->
             send(Result#{type => result, id => Id}, State),
-            State#state{requests = Requests};
-        {#{<<"id">> := Id} = Request, Requests} ->
+            State#state{daemon = Daemon};
+        {#{<<"id">> := Id} = Request, Daemon} ->
             send((maps:without([suspect, refusal], Result))#{type => result, id => Id}, State),
             Setback = maps:get(refusal, Result, is_map_key(suspect, Result)),
-            set_setback(maps:get(<<"node">>, Request, nil), Setback, State#state{requests = Requests});
+            set_setback(maps:get(<<"node">>, Request, nil), Setback, State#state{daemon = Daemon});
         %% The request was cancelled.
         error ->
             State
