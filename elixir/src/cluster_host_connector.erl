@@ -1,6 +1,6 @@
 %% Connects and disconnects nodes when cluster-host requests it.
 -module(cluster_host_connector).
--export([run/2, call/2, tag/1, function_name/3, prevents_partitions/0]).
+-export([run/2, call/2, tag/1, function_name/3, prevents_partitions/0, is_long/1]).
 -export_type([refusal/0]).
 
 -include_lib("kernel/include/logger.hrl").
@@ -211,8 +211,11 @@ function_name(Module, Function, Arity) ->
 
 
 %% Long host names have a dot, or are IPv6 addresses.
-is_long(Node) ->
-    re:run(atom_to_list(Node), "@.*[.:]", [{capture, none}]) =:= match.
+-spec is_long(node() | binary()) -> boolean().
+is_long(Node) when is_atom(Node) ->
+    is_long(atom_to_binary(Node, utf8));
+is_long(Name) ->
+    re:run(Name, "@.*[.:]", [{capture, none}]) =:= match.
 
 
 text(Format, Arguments) ->

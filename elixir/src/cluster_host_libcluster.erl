@@ -274,7 +274,7 @@ is_domain(Value) ->
 
 %% Erlang connects two nodes only if both have short host names, or both have long ones.
 is_reachable(Node) ->
-    IsLong = fun(Name) -> matches(Name, ".*@.*[.:].*") end,
+    IsLong = fun(Name) -> cluster_host_connector:is_long(text(Name)) end,
     is_possible(Node) andalso (not is_alive() orelse IsLong(Node) =:= IsLong(node())).
 
 
