@@ -351,6 +351,7 @@ update(Instance, Update) ->
 init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
     process_flag(trap_exit, true),
+    cluster_host_endpoints:create_table(),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
     %% This is normal in development.

@@ -338,11 +338,9 @@ delegated(Options) ->
     [ {Name, wrapped(Translation)} || {Name, #{delegated := _} = Translation} <- translations(Options) ].
 
 
-wrapped(#{delegated := Written, directory := _} = Translation) ->
+wrapped(#{delegated := Written} = Translation) ->
     Rest = maps:without(maps:keys(?FUNCTIONS), table([], Written)),
-    cluster_host_source:wrap(source(Translation)) ++ maps:to_list(Rest);
-wrapped(#{delegated := Written}) ->
-    Written.
+    cluster_host_source:wrap(source(Translation)) ++ maps:to_list(Rest).
 
 
 %% Returns the source of each topology that only libcluster can run.

@@ -8,7 +8,7 @@
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([handle_call/3, handle_message/1, handle_down/2, messages/0, next/1, expire/1]).
+-export([create_table/0, handle_call/3, handle_message/1, handle_down/2, messages/0, next/1, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -92,8 +92,15 @@ pair({Key, Value}) ->
     <<(cluster_host_config:text(Key))/binary, $=, (cluster_host_config:text(Value))/binary>>.
 
 
-%% The server runs the remaining functions. This one returns the messages to send to cluster-host, and replies at once
-%% unless the caller has to wait for a first result. `Absence` says why cluster-host can't answer, or is `nil`.
+%% The server runs this function and the remaining ones.
+-spec create_table() -> ok.
+create_table() ->
+    ets:new(table_name(), [named_table, {read_concurrency, true}]),
+    ok.
+
+
+%% Returns the messages to send to cluster-host, and replies at once unless the caller has to wait for a first result.
+%% `Absence` says why cluster-host can't answer, or is `nil`.
 -spec handle_call({endpoints, query(), subject() | nil}, gen_server:from(), binary() | nil) -> [map()].
 handle_call({endpoints, Query, Subject}, From, Absence) ->
     Table = own_table(),
@@ -245,14 +252,14 @@ expired(_, _, Absence) ->
     {error, {unknown, Absence}}.
 
 
-%% The table is created on demand, because a hot upgrade doesn't run the server's `init`.
+-spec own_table() -> ets:tid().
 own_table() ->
-    Name =
-        case process_info(self(), registered_name) of
-            {registered_name, cluster_host} -> ?MODULE;
-            {registered_name, Server} -> list_to_atom(atom_to_list(Server) ++ "_endpoints")
-        end,
-    case ets:whereis(Name) of
-        undefined -> ets:whereis(ets:new(Name, [named_table, {read_concurrency, true}]));
-        Table -> Table
+    ets:whereis(table_name()).
+
+
+-spec table_name() -> atom().
+table_name() ->
+    case process_info(self(), registered_name) of
+        {registered_name, cluster_host} -> ?MODULE;
+        {registered_name, Server} -> list_to_atom(atom_to_list(Server) ++ "_endpoints")
     end.

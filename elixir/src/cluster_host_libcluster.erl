@@ -124,10 +124,7 @@ delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
       warnings => Warnings,
       delegated => Written,
       directory => Directory
-     };
-%% After a hot upgrade from a version without sources, the strategy keeps its old functions until `ClusterHost` restarts.
-delegate(_, Written, _) ->
-    #{delegated => Written}.
+     }.
 
 
 check_delegated(Path, #{connect := Connect}) when Connect =/= nil, not is_tuple(Connect) ->
