@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{
     ApiArgs, CommandError, Exit,
     machine::LocalDaemon,
-    output::{Colour, counts_summary, headline, members_summary, plain},
+    output::{Colour, counts_summary, headline, plain},
     services,
 };
 
@@ -103,13 +103,7 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
         if nodes.len() > NODES_MAX {
             writeln!(out, "           --json has all {} of this machine's nodes", nodes.len())?;
         }
-        let summary = match first {
-            // An older daemon doesn't count its members.
-            Some(daemon) if member_counts.is_empty() => {
-                members_summary(&daemon.client.members().await?.members)
-            }
-            _ => counts_summary(|state| member_counts.get(state.as_str()).copied().unwrap_or(0)),
-        };
+        let summary = counts_summary(|state| member_counts.get(state.as_str()).copied().unwrap_or(0));
         writeln!(out, "cluster:   {summary}\n")?;
         print_services(out, services, colour)?;
         print_warnings(out, &checks, colour)?;

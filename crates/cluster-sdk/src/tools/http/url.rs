@@ -44,12 +44,6 @@ impl Url {
         Self::try_new(self.url.join(reference).map_err(malformed)?)
     }
 
-    /// Returns the URL unchanged, since every URL hides its path.
-    #[must_use]
-    pub fn with_secret_path(self) -> Self {
-        self
-    }
-
     fn try_new(mut url: reqwest::Url) -> Result<Self, UrlError> {
         if !matches!(url.scheme(), "http" | "https") {
             return Err(UrlError::Scheme(HIDDEN.to_owned()));
