@@ -11,7 +11,7 @@ use tokio::io::{join, sink};
 use crate::{
     distribution::{
         frame::{Frame, Frames},
-        handshake::{self, Hello, Length},
+        handshake::{self, Hello, LengthPrefix},
         responder, term,
     },
     epmd::message::{parse_names_response, parse_port_response},
@@ -45,7 +45,7 @@ pub fn handshake(input: &[u8]) {
     let stream = || join(input, sink());
     let roles = pin!(async {
         drop(handshake::request_flags(&mut stream(), name).await);
-        for length in [Length::Two, Length::Four] {
+        for length in [LengthPrefix::Two, LengthPrefix::Four] {
             let hello = Hello { name, cookie: b"cookie" };
             drop(handshake::initiate(&mut stream(), length, hello, "fxb@127.0.0.1").await);
         }

@@ -14,7 +14,7 @@ use cluster_sdk::{
 };
 use serde_json::{Value, json};
 
-use self::trial::{Failure, Trial};
+use self::trial::{FailedCheck, Trial};
 use crate::{
     Plugin as _,
     inspect::{self, ExportId, InspectedPlugin, RejectReason},
@@ -86,7 +86,11 @@ impl Runner<'_> {
 
     /// Runs one check, and reports its progress. If it passes, returns the value that it produced for the
     /// later checks. The text next to that value is shown to the user.
-    fn check<T>(&mut self, name: &str, check: impl FnOnce() -> Result<(T, String), Failure>) -> Option<T> {
+    fn check<T>(
+        &mut self,
+        name: &str,
+        check: impl FnOnce() -> Result<(T, String), FailedCheck>,
+    ) -> Option<T> {
         self.0(Progress::Begun(name.to_owned()));
         let (value, check) = match check() {
             Ok((value, text)) => (Some(value), Check::pass(name, text)),
@@ -98,7 +102,7 @@ impl Runner<'_> {
 }
 
 /// Loads a copy of the file, trying it in a plugin process first, as the daemon would.
-fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
+fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin), String), FailedCheck> {
     let failure = |error: &dyn std::fmt::Display| (error.to_string(), "the daemon would reject this file");
     if loader::is_static_program() {
         return Err(failure(&RejectReason::StaticProgram.at(path)));
@@ -126,7 +130,7 @@ fn describe(
     plugin: LoadedPlugin,
     inspected: &InspectedPlugin,
     name: Option<&str>,
-) -> Result<(Vec<Export>, String), Failure> {
+) -> Result<(Vec<Export>, String), FailedCheck> {
     let help = "let `describe` write a JSON list with kind, name and schema of each export in the handshake";
     let mut exports = plugin.describe().map_err(|error| (error.to_string(), help))?;
 
@@ -152,7 +156,11 @@ fn describe(
 }
 
 /// Checks that `validate` and `start` reject configs that contradict the export's schema.
-fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> Result<((), String), Failure> {
+fn bad_options(
+    plugin: LoadedPlugin,
+    export: &Export,
+    start: &InstanceArgs,
+) -> Result<((), String), FailedCheck> {
     let has_required =
         export.schema.get("required").and_then(Value::as_array).is_some_and(|it| !it.is_empty());
     let mut configs = vec![("a number as the config".to_owned(), json!(42))];
@@ -191,7 +199,7 @@ fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> R
 }
 
 /// Checks that the plugin accepts the user's config.
-fn options(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<((), String), Failure> {
+fn options(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<((), String), FailedCheck> {
     let help = match start.kind {
         ExportKind::Strategy => "pass the name of the strategy, and valid options with --config",
         ExportKind::Connector => "pass the name of the connector, and valid options with --config",

@@ -75,16 +75,16 @@ impl DryRun {
     /// # Errors
     /// [`PluginError`] if the strategy cannot be started.
     pub async fn run(self, plugin: &dyn Plugin, within: Duration) -> Result<DryRunResult, PluginError> {
-        let recorder = Recorder::new(&self.0);
-        let instance = plugin.start(&self.0, Arc::clone(&recorder) as _)?;
+        let collector = Collector::new(&self.0);
+        let instance = plugin.start(&self.0, Arc::clone(&collector) as _)?;
 
         let discovering = async {
-            recorder.wait(within, DryRunResult::is_conclusive).await;
+            collector.wait(within, DryRunResult::is_conclusive).await;
 
             // A strategy that listens may call itself healthy before all nodes have answered.
-            while let Some(before) = recorder.partial_count() {
-                recorder.wait(QUIET_TIME, DryRunResult::has_failed).await;
-                if recorder.partial_count() == Some(before) {
+            while let Some(before) = collector.partial_count() {
+                collector.wait(QUIET_TIME, DryRunResult::has_failed).await;
+                if collector.partial_count() == Some(before) {
                     break;
                 }
             }
@@ -93,8 +93,8 @@ impl DryRun {
 
         // A reason or more nodes can still follow the first report.
         instance.stop(StopReason::Restart, STOP_WITHIN);
-        recorder.wait(STOP_WITHIN, DryRunResult::has_exited).await;
-        Ok(recorder.take())
+        collector.wait(STOP_WITHIN, DryRunResult::has_exited).await;
+        Ok(collector.take())
     }
 
     /// Runs the plugin's diagnosis, either for one node or for what all nodes need. Returns `None` if it has
@@ -115,13 +115,13 @@ impl DryRun {
         }
 
         self.0.diagnose = Some(DiagnosisContext::about(node));
-        let recorder = Recorder::new(&self.0);
+        let collector = Collector::new(&self.0);
         let instance =
-            plugin.start(&self.0, Arc::clone(&recorder) as _).map_err(|error| error.to_string())?;
-        recorder.wait(within, DryRunResult::has_exited).await;
-        let Some(exit) = recorder.take().exit else {
+            plugin.start(&self.0, Arc::clone(&collector) as _).map_err(|error| error.to_string())?;
+        collector.wait(within, DryRunResult::has_exited).await;
+        let Some(exit) = collector.take().exit else {
             instance.stop(StopReason::Restart, STOP_WITHIN);
-            recorder.wait(STOP_WITHIN, DryRunResult::has_exited).await;
+            collector.wait(STOP_WITHIN, DryRunResult::has_exited).await;
             return Err(format!("no result within {} s", within.as_secs()));
         };
 
@@ -215,12 +215,12 @@ fn by_name(nodes: &NodeList) -> impl Iterator<Item = (NodeName, Node)> {
 }
 
 /// Collects the instance's calls into a result.
-struct Recorder {
+struct Collector {
     label: String,
     result: watch::Sender<DryRunResult>,
 }
 
-impl Recorder {
+impl Collector {
     fn new(args: &InstanceArgs) -> Arc<Self> {
         Arc::new(Self { label: args.topology.clone(), result: watch::Sender::default() })
     }
@@ -242,7 +242,7 @@ impl Recorder {
     }
 }
 
-impl HostCallbacks for Recorder {
+impl HostCallbacks for Collector {
     fn limits(&self) -> Option<CallLimits> {
         Some(CallLimits::for_members(NODES_MAX))
     }

@@ -22,7 +22,7 @@ pub enum LoadError {
     /// The `isolation` option asks for something that this process can't do. The message names the fix.
     #[error("{0}")]
     Isolation(String),
-    /// The registry's [guard](crate::PluginRegistry::with_guard) has refused the file.
+    /// The registry's [load filter](crate::PluginRegistry::with_load_filter) has refused the file.
     #[error("{0}; {help}", help = .0.help().unwrap_or_default())]
     Forbidden(Reason),
 }

@@ -63,7 +63,7 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
 ) -> Result<PluginHandle, LoadError> {
     if let Some(path) = source.path() {
-        registry.check_guard(path).map_err(LoadError::Forbidden)?;
+        registry.check_load_filters(path).map_err(LoadError::Forbidden)?;
     }
 
     let is_isolated = match isolation {

@@ -78,7 +78,7 @@ pub struct PluginRegistry {
     /// The questions to each isolated plugin, by its path.
     #[cfg(feature = "loader")]
     questions: Mutex<BTreeMap<String, Arc<Questions>>>,
-    guards: Vec<Guard>,
+    load_filters: Vec<LoadFilter>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
     /// Why a directory that would normally be searched isn't.
@@ -100,9 +100,9 @@ struct LostExport {
 
 /// Decides whether the plugin file at a path may be loaded.
 #[derive(Clone)]
-struct Guard(Arc<GuardFn>);
+struct LoadFilter(Arc<LoadFilterFn>);
 
-type GuardFn = dyn Fn(&Path) -> Result<(), Reason> + Send + Sync;
+type LoadFilterFn = dyn Fn(&Path) -> Result<(), Reason> + Send + Sync;
 
 /// Why no plugin was found for a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -190,7 +190,7 @@ impl PluginRegistry {
             directories: self.directories.clone(),
             builtins: self.builtins.clone(),
             are_optional: self.are_optional,
-            guards: self.guards.clone(),
+            load_filters: self.load_filters.clone(),
             likely_directory: self.likely_directory.clone(),
             skipped_directory: self.skipped_directory.clone(),
             program: self.program.clone(),
@@ -231,11 +231,14 @@ impl PluginRegistry {
         self
     }
 
-    /// Has [`open_plugin`](crate::open_plugin) ask `guard` before it loads a file, along with any earlier guards. This is
+    /// Has [`open_plugin`](crate::open_plugin) ask `filter` before it loads a file, along with any earlier load filters. This is
     /// for directories in which somebody with fewer rights could leave a file.
     #[must_use]
-    pub fn with_guard(mut self, guard: impl Fn(&Path) -> Result<(), Reason> + Send + Sync + 'static) -> Self {
-        self.guards.push(Guard(Arc::new(guard)));
+    pub fn with_load_filter(
+        mut self,
+        filter: impl Fn(&Path) -> Result<(), Reason> + Send + Sync + 'static,
+    ) -> Self {
+        self.load_filters.push(LoadFilter(Arc::new(filter)));
         self
     }
 
@@ -436,9 +439,9 @@ impl PluginRegistry {
         Arc::clone(all.entry(source.to_string()).or_default())
     }
 
-    /// Asks the guards.
-    pub(crate) fn check_guard(&self, file: &Path) -> Result<(), Reason> {
-        self.guards.iter().try_for_each(|Guard(guard)| guard(file))
+    /// Asks the load filters.
+    pub(crate) fn check_load_filters(&self, file: &Path) -> Result<(), Reason> {
+        self.load_filters.iter().try_for_each(|LoadFilter(filter)| filter(file))
     }
 
     /// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that
@@ -667,9 +670,9 @@ impl PluginRegistry {
     }
 }
 
-impl fmt::Debug for Guard {
+impl fmt::Debug for LoadFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Guard")
+        f.write_str("LoadFilter")
     }
 }
 

@@ -2,7 +2,7 @@
 //! describes it.
 
 pub(crate) mod encoding;
-pub(crate) mod guard;
 pub mod handshake;
 pub(crate) mod mutex;
+pub(crate) mod panics;
 pub mod table;

@@ -78,7 +78,7 @@ pub(super) fn guard_shared_directory(registry: PluginRegistry, config: &Path) ->
     let config = config.to_owned();
     let directory = config.with_file_name(LOCAL_DIRECTORY);
 
-    registry.with_guard(move |file| {
+    registry.with_load_filter(move |file| {
         if file.parent() == Some(&directory) && !has_trusted_owner(&directory, &config) {
             return Err(created_by_stranger(&directory));
         }

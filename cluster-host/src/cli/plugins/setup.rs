@@ -165,7 +165,7 @@ fn guard(
     root_group: RootGroup,
     help: String,
 ) -> PluginRegistry {
-    registry.with_guard(move |file| {
+    registry.with_load_filter(move |file| {
         if !directories.iter().any(|directory| file.parent() == Some(directory)) {
             return Ok(());
         }

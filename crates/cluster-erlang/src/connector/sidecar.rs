@@ -123,7 +123,7 @@ impl Connector for Erlang {
             DisconnectLive::Auto => session.info.settings.disconnect_risk(),
         };
         match reason_to_keep {
-            Some(reason) => session.keep(node, reason),
+            Some(reason) => session.decline_disconnect(node, reason),
             None => session.disconnect(node, &self.shared.names).await,
         }
     }
@@ -254,7 +254,7 @@ async fn run(shared: Rc<SidecarState>) {
                 let report = |is_frozen| shared.report_identity(&session, is_frozen);
                 let reason = tokio::select! {
                     reason = session.run(events, &ctx) => reason,
-                    never = session.watch(report) => match never {},
+                    never = session.detect_freezes(report) => match never {},
                 };
 
                 last = Some(Rc::clone(&session));

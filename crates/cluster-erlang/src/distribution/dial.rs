@@ -11,7 +11,7 @@ use tokio::{
 
 use super::{
     connection::Stream,
-    handshake::{HandshakeError, Hello, Length, initiate},
+    handshake::{HandshakeError, Hello, LengthPrefix, initiate},
     tls::{self, TlsConfig},
 };
 use crate::epmd::{EpmdClient, EpmdError};
@@ -148,12 +148,12 @@ impl Dialer {
     ) -> Result<DialedNode, DialError> {
         let tcp = open(at, stage).await?;
         let (mut stream, length): (Box<dyn Stream>, _) = match &self.tls {
-            None => (Box::new(tcp), Length::Two),
+            None => (Box::new(tcp), LengthPrefix::Two),
             Some(tls) => {
                 stage.set(Stage::Tls);
                 let connected = tls::connect(tls, tcp, node.host()).await;
                 let stream = connected.map_err(|source| DialError::Tls { at, source })?;
-                (Box::new(stream), Length::Four)
+                (Box::new(stream), LengthPrefix::Four)
             }
         };
 

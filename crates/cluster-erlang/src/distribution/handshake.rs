@@ -25,7 +25,7 @@ pub(crate) const UNREGISTERED_CREATION: u32 = 4;
 
 /// The size of the length prefix on each handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Length {
+pub(crate) enum LengthPrefix {
     /// Two bytes, over TCP.
     Two,
     /// Four bytes, over TLS.
@@ -42,7 +42,7 @@ pub(crate) struct Hello<'a> {
 /// A stream of length-prefixed messages.
 struct Messages<'a, S> {
     stream: &'a mut S,
-    length: Length,
+    length: LengthPrefix,
 }
 
 /// Why the handshake failed. The stream is unusable afterwards.
@@ -86,7 +86,7 @@ pub(crate) enum HandshakeError {
 /// [`HandshakeError`].
 pub(crate) async fn initiate(
     stream: &mut impl Stream,
-    length: Length,
+    length: LengthPrefix,
     hello: Hello<'_>,
     expected: &str,
 ) -> Result<u32, HandshakeError> {
@@ -126,7 +126,7 @@ pub(crate) async fn initiate(
 /// # Errors
 /// [`HandshakeError`].
 pub(crate) async fn request_flags(stream: &mut impl Stream, name: &str) -> Result<Flags, HandshakeError> {
-    let mut messages = Messages { stream, length: Length::Two };
+    let mut messages = Messages { stream, length: LengthPrefix::Two };
     match messages.introduce(name).await? {
         Status::Ok => Ok(Challenge::decode(&messages.receive().await?)?.flags),
         // The node hasn't yet cleaned up after an earlier request.
@@ -146,8 +146,8 @@ impl<S: Stream> Messages<'_, S> {
     async fn send(&mut self, message: &[u8]) -> Result<(), HandshakeError> {
         let length = u16::try_from(message.len()).map_err(|_error| HandshakeError::TooLong(message.len()))?;
         let frame = match self.length {
-            Length::Two => [&length.to_be_bytes()[..], message].concat(),
-            Length::Four => [&u32::from(length).to_be_bytes()[..], message].concat(),
+            LengthPrefix::Two => [&length.to_be_bytes()[..], message].concat(),
+            LengthPrefix::Four => [&u32::from(length).to_be_bytes()[..], message].concat(),
         };
         self.stream.write_all(&frame).await?;
         Ok(self.stream.flush().await?)
@@ -155,14 +155,14 @@ impl<S: Stream> Messages<'_, S> {
 
     async fn receive(&mut self) -> Result<Vec<u8>, HandshakeError> {
         let length = match self.length {
-            Length::Two => {
+            LengthPrefix::Two => {
                 let length = self.stream.read_u16().await?;
                 if length.to_be_bytes() == TLS_ALERT {
                     return Err(HandshakeError::TlsRequired);
                 }
                 usize::from(length)
             }
-            Length::Four => self.stream.read_u32().await?.try_into().unwrap_or(usize::MAX),
+            LengthPrefix::Four => self.stream.read_u32().await?.try_into().unwrap_or(usize::MAX),
         };
         if length > MESSAGE_BYTES_MAX {
             return Err(HandshakeError::TooLong(length));

@@ -28,7 +28,7 @@ const DESTROY_ATTEMPTS: u32 = 200;
 const DESTROY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A failed check: what happened, and how to fix it.
-pub(super) type Failure = (String, &'static str);
+pub(super) type FailedCheck = (String, &'static str);
 
 pub(super) struct Trial {
     instance: RunningInstance,
@@ -51,19 +51,19 @@ struct Calls {
     problem: Option<String>,
     was_healthy: bool,
     /// The first call that broke a rule.
-    violation: Option<Failure>,
+    violation: Option<FailedCheck>,
     exit: Option<Exit>,
 }
 
 /// Records the calls that the decoder doesn't pass on.
-struct Recorder {
+struct CallRecorder {
     decoder: CallDecoder,
     record: Arc<Record>,
 }
 
 impl Trial {
     /// Starts an instance, and waits for its first result.
-    pub(super) fn start(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(Self, String), Failure> {
+    pub(super) fn start(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(Self, String), FailedCheck> {
         let trial = Self::new(plugin, start).map_err(|error| {
             (format!("`start` does not return OK: {error}"), "each start with a valid config must succeed")
         })?;
@@ -89,7 +89,7 @@ impl Trial {
     }
 
     /// Checks that starting with an invalid config fails.
-    pub(super) fn refuse(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(), Failure> {
+    pub(super) fn refuse(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(), FailedCheck> {
         let Ok(trial) = Self::new(plugin, start) else { return Ok(()) };
         drop(trial.stop());
         Err((
@@ -101,11 +101,11 @@ impl Trial {
     fn new(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<Self, PluginError> {
         let record = Arc::new(Record::default());
         let decoder = CallDecoder::new(Arc::<Record>::clone(&record));
-        let recorder = Arc::new(Recorder { decoder, record: Arc::clone(&record) });
+        let recorder = Arc::new(CallRecorder { decoder, record: Arc::clone(&record) });
         Ok(Self { instance: plugin.start_with(start, Some(KEEP_ALIVE_INTERVAL), recorder)?, record })
     }
 
-    pub(super) fn count_keep_alives(&self) -> Result<((), String), Failure> {
+    pub(super) fn count_keep_alives(&self) -> Result<((), String), FailedCheck> {
         let before = self.record.calls.lock().keep_alives;
         let calls = self.record.wait(KEEP_ALIVES_WITHIN, |calls| calls.keep_alives - before >= KEEP_ALIVES);
         calls.require_running()?;
@@ -128,7 +128,7 @@ impl Trial {
     }
 
     /// Stops the instance, and frees it.
-    pub(super) fn stop(self) -> Result<((), String), Failure> {
+    pub(super) fn stop(self) -> Result<((), String), FailedCheck> {
         let Self { mut instance, record } = self;
         // Allow more time than we wait. Otherwise, the SDK's own deadline would hide an instance that ignores
         // the stop.
@@ -157,7 +157,7 @@ impl Trial {
 }
 
 impl Calls {
-    fn require_running(&self) -> Result<(), Failure> {
+    fn require_running(&self) -> Result<(), FailedCheck> {
         let help = "the test needs an instance that keeps running; pass --config with a source that works";
         let ended = self.exit.as_ref().map(|exit| (format!("the instance has ended: {exit}"), help));
         self.violation.clone().or(ended).map_or(Ok(()), Err)
@@ -236,7 +236,7 @@ impl HostCallbacks for Record {
     }
 }
 
-impl RawHostCalls for Recorder {
+impl RawHostCalls for CallRecorder {
     fn call(&self, call: Call<'_>) -> Code {
         if self.decoder.has_exited() {
             self.record

@@ -86,7 +86,7 @@ pub struct OperationResult {
 
 /// A request to the parent process.
 #[derive(Debug, Serialize)]
-struct Request<'a> {
+struct ParentRequest<'a> {
     #[serde(rename = "type")]
     kind: &'static str,
     id: u64,
@@ -248,7 +248,7 @@ impl Stdio {
         node: Option<&NodeName>,
     ) -> Result<(OperationResult, HashSet<NodeName>)> {
         let (guard, result) = RequestGuard::new(node)?;
-        send(&Request {
+        send(&ParentRequest {
             kind,
             id: guard.0,
             node: node.map(NodeName::as_str),
@@ -281,7 +281,7 @@ impl Drop for RequestGuard {
     fn drop(&mut self) {
         if self.take().is_some_and(|request| request.result.is_some()) {
             // An error only means that the parent process has exited.
-            drop(send(&Request { kind: "cancel", id: self.0, node: None, label: None }));
+            drop(send(&ParentRequest { kind: "cancel", id: self.0, node: None, label: None }));
         }
     }
 }

@@ -106,7 +106,7 @@ struct Connection {
 
 /// Why a node wasn't connected.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ConnectFailure {
     /// It can't be resolved or reached.
     #[error("{0}")]
     Node(String),
@@ -173,7 +173,7 @@ impl Connector for Tcp {
         self.connections.borrow_mut().remove(node.name());
         match self.config.dial(&addresses).await {
             Ok((stream, remote)) => {
-                self.keep(node.name().clone(), stream, remote);
+                self.watch(node.name().clone(), stream, remote);
                 Outcome::Done
             }
             Err(failure) => self.outcome(&failure),
@@ -223,7 +223,7 @@ impl Connector for Tcp {
 
 impl TcpConfig {
     /// Returns a node's addresses in order of preference.
-    async fn resolve(&self, node: &Node) -> Result<Vec<SocketAddr>, Failure> {
+    async fn resolve(&self, node: &Node) -> Result<Vec<SocketAddr>, ConnectFailure> {
         let mut candidates: Vec<&str> = node.addresses().collect();
         if candidates.is_empty() {
             candidates.push(node.name().host());
@@ -240,20 +240,22 @@ impl TcpConfig {
                         }
                     }
                 }
-                Err(cause) if is_shortage(&cause) => return Err(Failure::Shortage(cause)),
+                Err(cause) if is_shortage(&cause) => return Err(ConnectFailure::Shortage(cause)),
                 Err(cause) => error = Some(format!("{host} cannot be resolved: {cause}")),
             }
         }
 
         // A failed lookup only matters if it leaves nothing to try.
         if distinct.is_empty() {
-            return Err(Failure::Node(error.unwrap_or_else(|| format!("{} has no address", node.name()))));
+            return Err(ConnectFailure::Node(
+                error.unwrap_or_else(|| format!("{} has no address", node.name())),
+            ));
         }
         Ok(distinct)
     }
 
     /// Connects to the first address that accepts, or returns every address's error.
-    async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), Failure> {
+    async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), ConnectFailure> {
         // The daemon cancels the operation at its deadline, so a silent address mustn't use up all of the time. But
         // each should get enough to survive a lost packet.
         let total = self.connect_timeout.get();
@@ -268,26 +270,26 @@ impl TcpConfig {
             };
             let reason = match timeout(share, attempt).await {
                 Ok(Ok(stream)) => return Ok((stream, *address)),
-                Ok(Err(error)) if is_shortage(&error) => return Err(Failure::Shortage(error)),
+                Ok(Err(error)) if is_shortage(&error) => return Err(ConnectFailure::Shortage(error)),
                 Ok(Err(error)) => error.to_string(),
                 Err(_elapsed) => format!("no answer within {}", ConfigDuration::from(share)),
             };
             reasons.push(format!("{address}: {reason}"));
         }
-        Err(Failure::Node(reasons.join("; ")))
+        Err(ConnectFailure::Node(reasons.join("; ")))
     }
 }
 
 impl Tcp {
-    fn outcome(&self, failure: &Failure) -> Outcome {
-        if let Failure::Shortage(error) = failure {
+    fn outcome(&self, failure: &ConnectFailure) -> Outcome {
+        if let ConnectFailure::Shortage(error) = failure {
             self.shortage.report(error);
         }
         Outcome::Unreachable(failure.to_string().into())
     }
 
     /// Watches a freshly connected node, and reports when its connection is lost.
-    fn keep(&self, name: NodeName, mut stream: TcpStream, remote: SocketAddr) {
+    fn watch(&self, name: NodeName, mut stream: TcpStream, remote: SocketAddr) {
         let connections = Rc::clone(&self.connections);
         let ctx = self.ctx.clone();
         let shortage = self.shortage.clone();

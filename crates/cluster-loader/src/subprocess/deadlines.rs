@@ -47,8 +47,8 @@ impl Deadlines {
         self.keep_alive = now.checked_add(self.hang_after);
     }
 
-    /// Gives the process back the time for which the daemon has held up its calls.
-    pub(super) fn on_held_up(&mut self, time: Duration) {
+    /// Gives the process back the time for which the daemon has slowed down its calls.
+    pub(super) fn on_slowed_down(&mut self, time: Duration) {
         self.keep_alive = self.keep_alive.and_then(|deadline| deadline.checked_add(time));
     }
 

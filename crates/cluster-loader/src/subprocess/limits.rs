@@ -56,7 +56,7 @@ impl Limits {
     }
 
     /// Adds to the reason for a process's failure that it [was near](Self::is_near) its memory limit.
-    pub(super) fn blame(self, reason: Reason) -> Reason {
+    pub(super) fn add_limit_reached(self, reason: Reason) -> Reason {
         let mib = self.memory_bytes_max / MIB;
         reason.map_message(|it| format!("{it}; its process has reached memory_mib_max, which is {mib}"))
     }
@@ -65,7 +65,7 @@ impl Limits {
     ///
     /// The kernel only makes an allocation fail, and keeps no record of that. By the time we hear of it, the memory may
     /// be free again, or the process gone.
-    pub(super) fn suspect(self, reason: Reason) -> Reason {
+    pub(super) fn add_limit_hint(self, reason: Reason) -> Reason {
         let message = reason.message().to_lowercase();
         match self.advice() {
             Some(advice) if SHORTAGE_WORDS.iter().any(|word| message.contains(word)) => {

@@ -62,7 +62,7 @@ struct Respondent {
 }
 
 /// Why a process is of no further use.
-enum Failure {
+enum RespondentFailure {
     Closed,
     Silent,
     Garbled(String),
@@ -92,15 +92,15 @@ impl Questions {
                 *state = State::Open(respondent);
                 response
             }
-            Err(Failure::Closed) => {
+            Err(RespondentFailure::Closed) => {
                 let exit = describe_exit(respondent.kill());
                 let advice = Limits::of(config).advice().map(|advice| format!("; {advice}"));
                 Err(PluginError::Died(exit + &advice.unwrap_or_default()))
             }
-            Err(Failure::Garbled(error)) => {
+            Err(RespondentFailure::Garbled(error)) => {
                 Err(PluginError::Died(format!("the plugin process sent {error}")))
             }
-            Err(Failure::Silent) => {
+            Err(RespondentFailure::Silent) => {
                 let message = format!("the plugin process did not respond within {RESPONSE_WITHIN:?}");
                 *state = State::Hung(PluginError::Died(message.clone()));
                 Err(PluginError::Died(message))
@@ -140,13 +140,13 @@ impl Respondent {
         })
     }
 
-    fn ask(&mut self, request: &Request) -> Result<(Code, Vec<u8>), Failure> {
+    fn ask(&mut self, request: &Request) -> Result<(Code, Vec<u8>), RespondentFailure> {
         // If the process has already exited, the read will find out.
         self.socket.write_all(&to_frame(&ToPlugin::Request(&to_json(request)))).unwrap_or_default();
 
         loop {
             while let Some(message) =
-                self.frames.next_message().map_err(|it| Failure::Garbled(it.to_string()))?
+                self.frames.next_message().map_err(|it| RespondentFailure::Garbled(it.to_string()))?
             {
                 match message {
                     ToHost::Response { code, body } => return Ok((code, body.to_vec())),
@@ -156,8 +156,10 @@ impl Respondent {
 
             match self.frames.receive(&self.socket) {
                 Ok(true) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(Failure::Silent),
-                Ok(false) | Err(_) => return Err(Failure::Closed),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(RespondentFailure::Silent);
+                }
+                Ok(false) | Err(_) => return Err(RespondentFailure::Closed),
             }
         }
     }
@@ -171,7 +173,8 @@ impl Respondent {
         {
             let reason = Reason::from(&*text);
             let is_near = limits.is_near(Some(self.process.id()));
-            *text = if is_near { limits.blame(reason) } else { limits.suspect(reason) }.to_string();
+            *text = if is_near { limits.add_limit_reached(reason) } else { limits.add_limit_hint(reason) }
+                .to_string();
         }
         error
     }

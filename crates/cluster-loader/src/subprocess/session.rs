@@ -217,7 +217,9 @@ impl RunningProcess {
     async fn finish(mut self, cause: ExitCause) {
         let limits = self.dispatcher.limits;
         let is_near_limit = limits.is_near(self.process.id());
-        let explain = |reason| if is_near_limit { limits.blame(reason) } else { limits.suspect(reason) };
+        let explain = |reason| {
+            if is_near_limit { limits.add_limit_reached(reason) } else { limits.add_limit_hint(reason) }
+        };
 
         // A process that is already exiting keeps its own exit status.
         drop(self.group.take());
@@ -295,7 +297,7 @@ impl Dispatcher {
         // The decoder may make us wait, and the process then waits for us.
         let began = Instant::now();
         let code = self.forward(call);
-        self.deadlines.on_held_up(began.elapsed());
+        self.deadlines.on_slowed_down(began.elapsed());
 
         match call {
             Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
@@ -318,7 +320,7 @@ impl Dispatcher {
             && self.limits.is_near(self.pid)
             && let Some(reason) = reason.to_reason()
         {
-            let reason = self.limits.blame(reason);
+            let reason = self.limits.add_limit_reached(reason);
             let status = Call::Status { health: HealthCode::DEGRADED, reason: (&reason).into(), counters };
             return self.receiver.call(status);
         }

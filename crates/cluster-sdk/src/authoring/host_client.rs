@@ -77,7 +77,7 @@ impl HostClient {
             return Some(call(self.table, self.ctx));
         }
         let before = self.gate.fetch_add(1, Ordering::SeqCst);
-        let _context = CallContext(&self.gate);
+        let _context = CallInFlight(&self.gate);
         (before & CLOSED == 0).then(|| call(self.table, self.ctx))
     }
 
@@ -223,9 +223,9 @@ impl Drop for OwnThread {
 }
 
 /// A call in flight, counted in `gate`.
-struct CallContext<'a>(&'a AtomicUsize);
+struct CallInFlight<'a>(&'a AtomicUsize);
 
-impl Drop for CallContext<'_> {
+impl Drop for CallInFlight<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }

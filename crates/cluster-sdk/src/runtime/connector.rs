@@ -17,7 +17,7 @@ use crate::{
         context::Context,
         error_reason::error_reason,
     },
-    interface::{guard::guarded_future, table::OutcomeCode},
+    interface::{panics::catch_async_panic, table::OutcomeCode},
 };
 
 /// A request to a connector.
@@ -91,7 +91,7 @@ fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, in_flight: &In
     let (op, connector, ctx) = (work.op, Rc::clone(connector), ctx.clone());
     let ended = Rc::clone(in_flight);
     let task = spawn_local(async move {
-        let performed = guarded_future(perform(&*connector, &ctx, &work.operation));
+        let performed = catch_async_panic(perform(&*connector, &ctx, &work.operation));
         let (outcome, reason) = match timeout_at(work.deadline, performed).await {
             Ok(Ok(result)) => result,
             Ok(Err(panicked)) => {

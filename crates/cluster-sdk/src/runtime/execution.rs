@@ -18,7 +18,7 @@ use crate::{
         error_reason::error_reason,
     },
     interface::{
-        guard::{Panicked, guarded},
+        panics::{Panicked, catch_panic},
         table::{ExitCode, HealthCode},
     },
 };
@@ -45,7 +45,7 @@ pub(crate) fn run(
 ) {
     let own_thread = shared.host.own_thread();
     let forwarding = log::forward(Arc::clone(shared), &settings.log_level);
-    let ended = guarded(|| work(export, config, shared, commands, settings)).flatten();
+    let ended = catch_panic(|| work(export, config, shared, commands, settings)).flatten();
     let (kind, reason) = match ended {
         Ok(Ended::Returned(Ok(()))) => (ExitCode::FINISHED, None),
         Ok(Ended::Diagnosed(json)) => (ExitCode::FINISHED, Some(json.into())),
@@ -85,7 +85,7 @@ fn work(
         shared.host.keep_alive();
         tasks.spawn_local(send_keep_alives(Arc::clone(shared), interval));
     }
-    let ended = guarded(|| {
+    let ended = catch_panic(|| {
         let ended = settings.clock.run(&runtime, &tasks, async {
             spawn_local(send_counters(Arc::clone(shared)));
             match &settings.diagnose {
@@ -99,7 +99,7 @@ fn work(
         ended.unwrap_or(Ended::Stopped(None))
     });
     // A panic in a destructor must not hide the result.
-    let dropped = guarded(|| drop(tasks));
+    let dropped = catch_panic(|| drop(tasks));
     // Don't wait for blocking calls, such as DNS lookups.
     runtime.shutdown_background();
     ended.and_then(|ended| dropped.map(|()| ended))

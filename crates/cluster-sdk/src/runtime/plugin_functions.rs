@@ -21,7 +21,7 @@ use crate::{
     authoring::host_client::HostClient,
     interface::{
         encoding::encode_export_kind,
-        guard::{Panicked, guarded},
+        panics::{Panicked, catch_panic},
         table::{
             Bytes, Code, ExportCode, Instance, OperationCode, PluginTable, PluginTable_Ref, Sink, StartArgs,
             StopCode,
@@ -66,7 +66,7 @@ impl From<Panicked> for CallError {
 }
 
 unsafe extern "C" fn describe<P: Plugin>(sink: Sink) -> Code {
-    let answer = guarded(|| describe_all(P::EXPORTS).to_string()).map_err(CallError::from);
+    let answer = catch_panic(|| describe_all(P::EXPORTS).to_string()).map_err(CallError::from);
     // SAFETY: the sink belongs to this call.
     unsafe { finish(sink, answer) }
 }
@@ -80,7 +80,7 @@ unsafe extern "C" fn validate<P: Plugin>(
 ) -> Code {
     // SAFETY: the bytes are valid for the whole call, including the code below.
     let (name, config, local) = unsafe { (text(name), json(config), json(local)) };
-    let answer = guarded(|| {
+    let answer = catch_panic(|| {
         let local: LocalNode = from_json("local node", local?)?;
         if kind == ExportCode::PROPERTIES {
             let export = find(P::EXPORTS, ExportCode::STRATEGY, name?)?;
@@ -98,7 +98,7 @@ unsafe extern "C" fn start<P: Plugin>(args: *const StartArgs, out: *mut Instance
     let args = unsafe { &*args };
     // SAFETY: as above.
     let (name, config, context) = unsafe { (text(args.name), json(args.config), json(args.context)) };
-    let started = guarded(|| {
+    let started = catch_panic(|| {
         let export = find(P::EXPORTS, args.kind, name?)?;
         let context: StartContext = from_json("context", context?)?;
         let config = config?;
@@ -127,7 +127,7 @@ unsafe extern "C" fn start<P: Plugin>(args: *const StartArgs, out: *mut Instance
 unsafe extern "C" fn update(instance: Instance, local: Bytes) {
     // SAFETY: the instance comes from `start`. The bytes are valid during this call.
     let (thread, local) = unsafe { (thread(instance), json(local)) };
-    let updated = guarded(|| from_json("local node", local?).map(|local| thread.update(local)));
+    let updated = catch_panic(|| from_json("local node", local?).map(|local| thread.update(local)));
     if let Err(failure) = updated.map_err(CallError::from).flatten() {
         tracing::warn!(err = failure.text, "update of the local node is ignored");
     }
@@ -138,7 +138,7 @@ unsafe extern "C" fn stop(instance: Instance, reason: StopCode, deadline_ms: u64
     let thread = unsafe { thread(instance) };
     let reason = if reason == StopCode::RESTART { StopReason::Restart } else { StopReason::Leave };
     let within = Duration::from_millis(deadline_ms);
-    drop(guarded(|| thread.stop(reason, within)));
+    drop(catch_panic(|| thread.stop(reason, within)));
 }
 
 unsafe extern "C" fn submit(
@@ -152,7 +152,7 @@ unsafe extern "C" fn submit(
     let thread = unsafe { thread(instance) };
     // SAFETY: the bytes are valid during this call.
     let record = unsafe { record.as_slice() };
-    let submitted = guarded(|| match Operation::decode(kind.0, record) {
+    let submitted = catch_panic(|| match Operation::decode(kind.0, record) {
         Some(operation) => thread.submit(op, operation, Duration::from_millis(deadline_ms)),
         None => Code::MALFORMED,
     });
@@ -162,7 +162,7 @@ unsafe extern "C" fn submit(
 unsafe extern "C" fn cancel(instance: Instance, op: u64) {
     // SAFETY: the instance comes from `start`.
     let thread = unsafe { thread(instance) };
-    drop(guarded(|| thread.cancel(op)));
+    drop(catch_panic(|| thread.cancel(op)));
 }
 
 unsafe extern "C" fn destroy(instance: Instance) -> Code {
@@ -174,7 +174,7 @@ unsafe extern "C" fn destroy(instance: Instance) -> Code {
     let raw = instance.0.cast::<Thread>().cast_mut();
     // SAFETY: `start` created the box. The host does not use the instance after OK.
     let thread = unsafe { Box::from_raw(raw) };
-    drop(guarded(|| drop(thread)));
+    drop(catch_panic(|| drop(thread)));
     Code::OK
 }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::WAIT_MAX;
 use crate::{
     Registry,
-    interface::{guard::guarded_future, mutex::lock},
+    interface::{mutex::lock, panics::catch_async_panic},
     options::config,
 };
 
@@ -187,7 +187,7 @@ impl Calls {
         call: impl Future<Output = Result<T>>,
     ) -> Result<Option<T>> {
         *lock(&self.0) = Some((method, Instant::now() + limit));
-        let result = timeout(limit, guarded_future(call)).await;
+        let result = timeout(limit, catch_async_panic(call)).await;
         *lock(&self.0) = None;
 
         match result {

@@ -379,7 +379,7 @@ impl ProcessGroup {
         purpose: Purpose,
     ) -> io::Result<(Self, oneshot::Receiver<io::Result<ExitStatus>>)> {
         let leader = Pid::from_child(&child);
-        let guard = start_guard(leader);
+        let watchdog = start_watchdog(leader);
         let is_reaped = Arc::new(Mutex::new(false));
         let group = Self { leader, is_reaped: Arc::clone(&is_reaped) };
         let (sender, exit) = oneshot::channel();
@@ -390,8 +390,8 @@ impl ProcessGroup {
             if purpose != Purpose::Effect {
                 kill(leader);
             }
-            // Kill the guard before it sees EOF, since background processes may be allowed to keep running.
-            drop(guard.and_then(|mut guard| guard.kill().and_then(|()| guard.wait())));
+            // Kill the watchdog before it sees EOF, since background processes may be allowed to keep running.
+            drop(watchdog.and_then(|mut watchdog| watchdog.kill().and_then(|()| watchdog.wait())));
             let status = exited.map_err(io::Error::from).and_then(|_| child.wait());
             *is_reaped = true;
             drop(is_reaped);
@@ -411,12 +411,12 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Starts a guard process that kills the group when its stdin closes, which happens when this process exits. Unlike
+/// Starts a watchdog process that kills the group when its stdin closes, which happens when this process exits. Unlike
 /// `PR_SET_PDEATHSIG`, this also reaches a script's children, and works on macOS.
-fn start_guard(group: Pid) -> io::Result<Child> {
-    let mut guard = std::process::Command::new("/bin/sh");
-    guard.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(group.as_raw_pid());
-    guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+fn start_watchdog(group: Pid) -> io::Result<Child> {
+    let mut watchdog = std::process::Command::new("/bin/sh");
+    watchdog.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(group.as_raw_pid());
+    watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 fn kill(group: Pid) {

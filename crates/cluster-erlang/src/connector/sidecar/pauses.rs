@@ -23,7 +23,7 @@ pub(super) struct Pauses {
     /// Nodes that may have been paused: their connection was lost, or their last probe got no answer.
     suspects: BTreeSet<NodeName>,
     /// When we last reattached to the local node without it having restarted.
-    pub(super) local_continued: Option<Instant>,
+    pub(super) local_resumed_at: Option<Instant>,
 }
 
 impl Pauses {
@@ -38,8 +38,8 @@ impl Pauses {
     /// Returns how long to wait before connecting to a node. Both nodes have answered a probe that started at
     /// `probed`.
     pub(super) fn wait(&self, node: &NodeName, probed: Instant, now: Instant) -> Duration {
-        let has_continued = self.local_continued.is_some_and(|continued| now < continued + SETTLE);
-        if has_continued || self.suspects.contains(node) || now > probed + PROMPT_MAX {
+        let has_resumed = self.local_resumed_at.is_some_and(|at| now < at + SETTLE);
+        if has_resumed || self.suspects.contains(node) || now > probed + PROMPT_MAX {
             SETTLE
         } else {
             Duration::ZERO

@@ -106,7 +106,7 @@ impl BeamSession {
 
     /// Records that the BEAM node may have just resumed after a pause.
     pub(super) fn handle_local_pause(&self) {
-        self.pauses.borrow_mut().local_continued = Some(Instant::now());
+        self.pauses.borrow_mut().local_resumed_at = Some(Instant::now());
     }
 
     /// Reports the BEAM node's events to `ctx` until the connection ends, and returns why it ended.
@@ -139,7 +139,7 @@ impl BeamSession {
     }
 
     /// Pings the BEAM node, and calls `report` when it freezes (`true`) and when it resumes (`false`).
-    pub(super) async fn watch(&self, report: impl Fn(bool)) -> Infallible {
+    pub(super) async fn detect_freezes(&self, report: impl Fn(bool)) -> Infallible {
         let mut missed = 0;
         loop {
             sleep(PING_INTERVAL).await;
@@ -358,7 +358,7 @@ impl BeamSession {
 
     /// Declines to disconnect a node. Returns `Retained` with the given reason, or `Done` if it isn't
     /// connected anyway.
-    pub(super) fn keep(&self, node: &NodeName, reason: &str) -> Outcome {
+    pub(super) fn decline_disconnect(&self, node: &NodeName, reason: &str) -> Outcome {
         let mut nodes = self.nodes.borrow_mut();
         nodes.cancel_request(node);
         if nodes.is_connected(node) {

@@ -8,7 +8,7 @@ const COOKIE: &[u8] = b"secret";
 const OURS: &str = "ours@h";
 const THEIRS: &str = "theirs@h";
 
-const LENGTH: Length = Length::Two;
+const LENGTH: LengthPrefix = LengthPrefix::Two;
 
 async fn receive(stream: &mut DuplexStream) -> Result<Vec<u8>, HandshakeError> {
     Messages { stream, length: LENGTH }.receive().await

@@ -26,8 +26,8 @@ use cluster_types::{Flaws, Health, NodeName, Report, plugin::CallLimits};
 use tracing::{Dispatch, Level, dispatcher, level_filters::LevelFilter};
 
 use super::{
-    draft::{Draft, Finished, Heading, Progress, Refusal},
-    rates::{CallRate, LogRate, Verdict},
+    draft::{Draft, Finished, ListHeader, ListState, Refusal},
+    rates::{CallRate, LogAction, LogRate},
 };
 use crate::{
     ReportError,
@@ -37,8 +37,8 @@ use crate::{
     },
     interface::{
         encoding::{decode_local_report, encode_report_error},
-        guard,
         mutex::lock,
+        panics,
         table::{Code, ExitCode, Flag, HealthCode, LOCAL_BYTES_MAX, OutcomeCode, ReportCode, SectionCode},
     },
 };
@@ -87,11 +87,11 @@ pub struct CallDecoder {
     host_thread: ThreadId,
     call_rate: Mutex<CallRate>,
     log_rate: Mutex<LogRate>,
-    report: Mutex<Progress>,
+    report: Mutex<ListState>,
     /// The instance's latest status, and the findings to add to it for the callbacks. The lock is held during the
     /// callback, so that changes arrive in order.
     status: Mutex<(InstanceStatus, Findings)>,
-    connections: Mutex<Progress>,
+    connections: Mutex<ListState>,
     generation: AtomicU64,
     in_flight: Mutex<HashSet<u64>>,
     exited: AtomicBool,
@@ -133,12 +133,12 @@ impl CallDecoder {
     }
 
     /// Calls host code. A panic there isn't the plugin's fault.
-    fn guarded<T>(&self, otherwise: T, call: impl FnOnce(&dyn HostCallbacks) -> T) -> T {
-        if self.has_exited() { otherwise } else { self.outside(call).unwrap_or(otherwise) }
+    fn call_host_unless_exited<T>(&self, otherwise: T, call: impl FnOnce(&dyn HostCallbacks) -> T) -> T {
+        if self.has_exited() { otherwise } else { self.call_host(call).unwrap_or(otherwise) }
     }
 
-    fn outside<T>(&self, call: impl FnOnce(&dyn HostCallbacks) -> T) -> Result<T, ()> {
-        guard::outside(|| {
+    fn call_host<T>(&self, call: impl FnOnce(&dyn HostCallbacks) -> T) -> Result<T, ()> {
+        panics::catch_host_panic(|| {
             // A program without a subscriber must not get one. See `log::forward`.
             if LevelFilter::current() == LevelFilter::OFF {
                 return call(&*self.callbacks);
@@ -180,20 +180,20 @@ impl CallDecoder {
         }
     }
 
-    fn begin(&self, list: &Mutex<Progress>, heading: Heading) -> Code {
-        let code = match heading {
+    fn begin(&self, list: &Mutex<ListState>, header: ListHeader) -> Code {
+        let code = match header {
             _ if self.has_exited() => Code::STOPPING,
-            Heading::Report { kind, .. } if kind != ReportCode::RESET && kind != ReportCode::APPLY => {
+            ListHeader::Report { kind, .. } if kind != ReportCode::RESET && kind != ReportCode::APPLY => {
                 Code::UNKNOWN
             }
             _ => Code::OK,
         };
         *lock(list) =
-            if code == Code::OK { Progress::Open(Draft::new(heading)) } else { Progress::Refused(code) };
+            if code == Code::OK { ListState::Open(Draft::new(header)) } else { ListState::Refused(code) };
         code
     }
 
-    fn add_chunk(&self, list: &Mutex<Progress>, section: SectionCode, records: &[u8]) -> Result<Code, Code> {
+    fn add_chunk(&self, list: &Mutex<ListState>, section: SectionCode, records: &[u8]) -> Result<Code, Code> {
         let limits = self.callbacks.limits().unwrap_or_else(|| CallLimits::for_members(usize::MAX));
         let mut list = lock(list);
         let draft = list.draft()?;
@@ -204,12 +204,12 @@ impl CallDecoder {
 
         // This can't wait for the commit, which may never come.
         let part = draft.part();
-        *list = Progress::Refused(refusal.code());
+        *list = ListState::Refused(refusal.code());
         drop(list);
         Err(self.refuse(part, &refusal))
     }
 
-    fn commit(&self, list: &Mutex<Progress>) -> Result<Code, Code> {
+    fn commit(&self, list: &Mutex<ListState>) -> Result<Code, Code> {
         let draft = lock(list).take()?;
         let part = draft.part();
         let finished = draft.finish().map_err(|refusal| self.refuse(part.clone(), &refusal))?;
@@ -225,7 +225,7 @@ impl CallDecoder {
             },
             Finished::Connections { generation, nodes } => {
                 if self.is_current(generation) {
-                    self.guarded((), |callbacks| callbacks.connections(generation, nodes));
+                    self.call_host_unless_exited((), |callbacks| callbacks.connections(generation, nodes));
                 }
                 self.set_findings(&mut lock(&self.status), Findings::default());
             }
@@ -236,7 +236,7 @@ impl CallDecoder {
     fn report(&self, mut report: Report, flaws: Flaws) -> Result<(), ReportError> {
         let status = &mut *lock(&self.status);
         let after = status.1.after(&mut report, flaws);
-        self.guarded(Err(ReportError::HostFailed), |callbacks| callbacks.report(report))?;
+        self.call_host_unless_exited(Err(ReportError::HostFailed), |callbacks| callbacks.report(report))?;
 
         // A report means that the strategy has finished starting, which the findings mustn't take back.
         if after != status.1 && status.0.health == Health::Starting {
@@ -258,7 +258,7 @@ impl CallDecoder {
     fn set_findings(&self, (status, findings): &mut (InstanceStatus, Findings), new: Findings) {
         if new != *findings {
             *findings = new;
-            self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
+            self.call_host_unless_exited((), |callbacks| callbacks.status(findings.add_to(status.clone())));
         }
     }
 
@@ -274,7 +274,7 @@ impl CallDecoder {
         let (status, findings) = &mut *lock(&self.status);
         *status = InstanceStatus::new(health, reason.to_reason());
         status.counters = counters;
-        self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
+        self.call_host_unless_exited((), |callbacks| callbacks.status(findings.add_to(status.clone())));
     }
 
     fn completed(&self, op: u64, outcome: OutcomeCode, reason: ReasonBytes<'_>) {
@@ -289,7 +289,7 @@ impl CallDecoder {
             OutcomeCode::RETAINED => OperationOutcome::Retained(reason()),
             _ => OperationOutcome::Unreachable(reason()),
         };
-        self.guarded((), |callbacks| callbacks.completed(op, outcome));
+        self.call_host_unless_exited((), |callbacks| callbacks.completed(op, outcome));
     }
 
     fn connection(&self, generation: u64, node: &[u8], up: Flag, reason: ReasonBytes<'_>) {
@@ -298,7 +298,7 @@ impl CallDecoder {
         };
         if self.is_current(generation) {
             let change = ConnectionChange::new(generation, node, up == Flag::YES, reason.to_reason());
-            self.guarded((), |callbacks| callbacks.connection(change));
+            self.call_host_unless_exited((), |callbacks| callbacks.connection(change));
         }
     }
 
@@ -307,14 +307,14 @@ impl CallDecoder {
             Flag::YES => Ok(()),
             _ => Err(reason.to_reason().unwrap_or_else(|| "the connector gave no reason".into())),
         };
-        self.guarded((), |callbacks| callbacks.availability(available));
+        self.call_host_unless_exited((), |callbacks| callbacks.availability(available));
     }
 
     fn local(&self, node: &[u8]) {
         if node.len() <= LOCAL_BYTES_MAX
             && let Some(report) = decode_local_report(node)
         {
-            self.guarded((), |callbacks| callbacks.local(report));
+            self.call_host_unless_exited((), |callbacks| callbacks.local(report));
         }
     }
 
@@ -334,12 +334,12 @@ impl CallDecoder {
         self.count_dropped_lines(lock(&self.log_rate).take_dropped());
         // An instance that can't be freed keeps its decoder, so the decoder must not keep its lists.
         for list in [&self.report, &self.connections] {
-            *lock(list) = Progress::Refused(Code::STOPPING);
+            *lock(list) = ListState::Refused(Code::STOPPING);
         }
 
         // Set before the callback, so that no other callback follows it.
         if !self.exited.swap(true, Ordering::AcqRel) {
-            self.outside(|callbacks| call(callbacks, exit)).unwrap_or_default();
+            self.call_host(|callbacks| call(callbacks, exit)).unwrap_or_default();
         }
     }
 
@@ -349,14 +349,14 @@ impl CallDecoder {
             return self.write_line(record);
         }
 
-        let verdict = lock(&self.log_rate).count(LogRate::weight(record.message), now());
-        match verdict {
-            Verdict::Write { dropped } => {
+        let action = lock(&self.log_rate).count(LogRate::weight(record.message), now());
+        match action {
+            LogAction::Write { dropped } => {
                 self.count_dropped_lines(dropped);
                 self.write_line(record);
             }
-            Verdict::DropFirst => self.warn("the plugin logs too much, so its next lines are dropped"),
-            Verdict::Drop => {}
+            LogAction::DropFirst => self.warn("the plugin logs too much, so its next lines are dropped"),
+            LogAction::Drop => {}
         }
     }
 
@@ -375,7 +375,7 @@ impl CallDecoder {
         if !self.has_exited() {
             // The default subscriber must not change here: a statically linked plugin is in the middle of an
             // event.
-            guard::outside(|| self.callbacks.log(record)).unwrap_or_default();
+            panics::catch_host_panic(|| self.callbacks.log(record)).unwrap_or_default();
         }
     }
 }
@@ -394,7 +394,7 @@ impl RawHostCalls for CallDecoder {
                 self.log(&LogRecord { level, target: &target, message: &message, dispatch });
             }
             Call::ReportBegin { kind, completeness, ttl_ms } => {
-                return self.begin(&self.report, Heading::Report { kind, completeness, ttl_ms });
+                return self.begin(&self.report, ListHeader::Report { kind, completeness, ttl_ms });
             }
             Call::ReportChunk { section, records } => {
                 return self.add_chunk(&self.report, section, records).unwrap_or_else(identity);
@@ -406,7 +406,7 @@ impl RawHostCalls for CallDecoder {
                 self.connection(generation, node, up, reason);
             }
             Call::ConnectionsBegin { generation } => {
-                return self.begin(&self.connections, Heading::Connections { generation });
+                return self.begin(&self.connections, ListHeader::Connections { generation });
             }
             Call::ConnectionsChunk { records } => {
                 return self

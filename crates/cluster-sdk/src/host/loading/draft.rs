@@ -16,7 +16,7 @@ const BUG_HELP: &str = "report it to the plugin's author";
 
 /// An instance's list between its `begin` and its `commit`.
 #[derive(Default)]
-pub(super) enum Progress {
+pub(super) enum ListState {
     /// There is none until the next `begin`.
     #[default]
     Idle,
@@ -28,7 +28,7 @@ pub(super) enum Progress {
 
 /// A report, or a list of connections, that hasn't been committed yet.
 pub(super) struct Draft {
-    heading: Heading,
+    header: ListHeader,
     part: Option<Arc<str>>,
     upserts: Section,
     removals: Section,
@@ -37,7 +37,7 @@ pub(super) struct Draft {
 
 /// The arguments of `begin`.
 #[derive(Clone, Copy)]
-pub(super) enum Heading {
+pub(super) enum ListHeader {
     Report { kind: ReportCode, completeness: CompletenessCode, ttl_ms: u64 },
     Connections { generation: u64 },
 }
@@ -78,7 +78,7 @@ pub(super) enum Refusal {
     Backlog,
 }
 
-impl Progress {
+impl ListState {
     /// Ends the list, and returns it unless there is none or it has been refused.
     pub(super) fn take(&mut self) -> Result<Draft, Code> {
         match mem::take(self) {
@@ -98,9 +98,9 @@ impl Progress {
 }
 
 impl Draft {
-    pub(super) fn new(heading: Heading) -> Self {
+    pub(super) fn new(header: ListHeader) -> Self {
         let [upserts, removals, silent] = <[Section; 3]>::default();
-        Self { heading, part: None, upserts, removals, silent }
+        Self { header, part: None, upserts, removals, silent }
     }
 
     pub(super) fn part(&self) -> Option<Arc<str>> {
@@ -141,9 +141,9 @@ impl Draft {
     }
 
     pub(super) fn finish(self) -> Result<Finished, Refusal> {
-        let (kind, completeness, ttl_ms) = match self.heading {
-            Heading::Report { kind, completeness, ttl_ms } => (kind, completeness, ttl_ms),
-            Heading::Connections { generation } => {
+        let (kind, completeness, ttl_ms) = match self.header {
+            ListHeader::Report { kind, completeness, ttl_ms } => (kind, completeness, ttl_ms),
+            ListHeader::Connections { generation } => {
                 let list = NodeList::parse(self.upserts.bytes)?;
                 let nodes = list.iter().map(|record| record.to_name()).collect::<Result<_, _>>()?;
                 return Ok(Finished::Connections { generation, nodes });

@@ -13,7 +13,7 @@ use abi_stable::prefix_type::WithMetadata;
 use crate::{
     host::{Call, RawHostCalls, ReasonBytes},
     interface::{
-        guard,
+        panics,
         table::{
             Bytes, Code, CompletenessCode, ExitCode, Flag, HealthCode, HostCtx, HostTable, HostTable_Ref,
             LevelCode, OutcomeCode, RawReason, ReportCode, SectionCode,
@@ -55,7 +55,7 @@ pub(super) fn lend<C: RawHostCalls>(calls: &Arc<C>) -> HostCtx {
 unsafe fn call<C: RawHostCalls>(ctx: HostCtx, call: Call<'_>) -> Code {
     // SAFETY: see above.
     let calls = unsafe { &*ctx.0.cast::<C>() };
-    guard::outside(|| calls.call(call)).unwrap_or(Code::PANICKED)
+    panics::catch_host_panic(|| calls.call(call)).unwrap_or(Code::PANICKED)
 }
 
 /// # Safety

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::loaded_plugin::LoadedPlugin;
 use crate::{
     host::{Linked, LoadError, PluginHandle},
-    interface::guard::keep_program_hook,
+    interface::panics::keep_program_hook,
     runtime::entry::PluginEntry,
 };
 

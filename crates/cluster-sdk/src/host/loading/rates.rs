@@ -41,7 +41,7 @@ pub(super) struct LogRate {
 
 /// What to do with a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum LogAction {
     /// Write it, after saying how many were dropped before it.
     Write {
         dropped: u64,
@@ -81,7 +81,7 @@ impl LogRate {
         message.lines().map(|line| line.len().max(LINE_BYTES_MIN)).sum()
     }
 
-    pub(super) fn count(&mut self, line_bytes: usize, now: Instant) -> Verdict {
+    pub(super) fn count(&mut self, line_bytes: usize, now: Instant) -> LogAction {
         let mut dropped = 0;
         if self.window_start.is_none_or(|start| now.saturating_duration_since(start) >= LOG_WINDOW) {
             dropped = self.take_dropped();
@@ -91,10 +91,10 @@ impl LogRate {
 
         self.bytes = self.bytes.saturating_add(line_bytes.max(LINE_BYTES_MIN));
         if self.bytes <= LOG_BYTES_MAX {
-            return Verdict::Write { dropped };
+            return LogAction::Write { dropped };
         }
         self.dropped += 1;
-        if self.dropped == 1 { Verdict::DropFirst } else { Verdict::Drop }
+        if self.dropped == 1 { LogAction::DropFirst } else { LogAction::Drop }
     }
 
     /// Returns how many lines have been dropped without having been counted in the log.
@@ -137,11 +137,11 @@ mod tests {
             let (mut rate, now) = (LogRate::default(), Instant::now());
             let verdicts = Vec::from_iter((0..1_000).map(|_| rate.count(line_bytes, now)));
             let (written, dropped) = verdicts.split_at(expected);
-            assert!(written.iter().all(|verdict| *verdict == Verdict::Write { dropped: 0 }));
-            assert_eq!(dropped[..2], [Verdict::DropFirst, Verdict::Drop]);
+            assert!(written.iter().all(|action| *action == LogAction::Write { dropped: 0 }));
+            assert_eq!(dropped[..2], [LogAction::DropFirst, LogAction::Drop]);
 
             let later = now + Duration::from_secs(10);
-            assert_eq!(rate.count(line_bytes, later), Verdict::Write { dropped: dropped.len() as u64 });
+            assert_eq!(rate.count(line_bytes, later), LogAction::Write { dropped: dropped.len() as u64 });
         }
     }
 }

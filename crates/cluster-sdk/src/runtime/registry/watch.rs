@@ -12,11 +12,11 @@ const REMEMBERED_INTERVALS: u32 = 2;
 #[derive(Debug)]
 pub(super) struct WatchFailures {
     interval: Duration,
-    last: Option<Failure>,
+    last: Option<WatchFailure>,
 }
 
 #[derive(Debug)]
-enum Failure {
+enum WatchFailure {
     /// Servers and proxies close idle connections, so this isn't worth reporting.
     Single { at: Instant },
     /// It came soon after the one before.
@@ -30,30 +30,30 @@ impl WatchFailures {
 
     pub(super) fn record(&mut self, reason: Reason, now: Instant) {
         self.last = Some(match self.recent(now) {
-            None => Failure::Single { at: now },
-            Some(_) => Failure::Repeated { at: now, reason: reason.context("the watch keeps failing") },
+            None => WatchFailure::Single { at: now },
+            Some(_) => WatchFailure::Repeated { at: now, reason: reason.context("the watch keeps failing") },
         });
     }
 
     /// Returns why the watch is broken, if it is.
     pub(super) fn problem(&self, now: Instant) -> Option<&Reason> {
         match self.recent(now)? {
-            Failure::Single { .. } => None,
-            Failure::Repeated { reason, .. } => Some(reason),
+            WatchFailure::Single { .. } => None,
+            WatchFailure::Repeated { reason, .. } => Some(reason),
         }
     }
 
     /// Returns when to try a broken watch again. Each failure costs a connection, and lists go on in the meantime.
     pub(super) fn retry_at(&self) -> Option<Instant> {
         match self.last.as_ref()? {
-            Failure::Single { .. } => None,
-            Failure::Repeated { at, .. } => Some(*at + self.interval),
+            WatchFailure::Single { .. } => None,
+            WatchFailure::Repeated { at, .. } => Some(*at + self.interval),
         }
     }
 
-    fn recent(&self, now: Instant) -> Option<&Failure> {
+    fn recent(&self, now: Instant) -> Option<&WatchFailure> {
         let last = self.last.as_ref()?;
-        let (Failure::Single { at } | Failure::Repeated { at, .. }) = last;
+        let (WatchFailure::Single { at } | WatchFailure::Repeated { at, .. }) = last;
         (now < *at + self.interval * REMEMBERED_INTERVALS).then_some(last)
     }
 }

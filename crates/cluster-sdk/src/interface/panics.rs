@@ -18,9 +18,9 @@ use std::{
 pub(crate) struct Panicked(pub(crate) String);
 
 thread_local! {
-    /// How many guards are nested on this thread.
+    /// How many calls of [`catch_panic`] are nested on this thread.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
-    /// The message of the last panic inside a guard.
+    /// The message of the last panic inside [`catch_panic`].
     static LAST: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -30,16 +30,16 @@ const BACKTRACE_LINES_MAX: usize = 40;
 static HOOK: Once = Once::new();
 
 /// Calls plugin code, returning any panic as an error instead of printing it.
-pub(crate) fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
+pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
     install_hook();
     let _scope = PanicScope::enter();
     panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| Panicked::take(&*payload))
 }
 
 /// Runs a future, catching any panic.
-pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result<T, Panicked> {
+pub(crate) async fn catch_async_panic<T>(future: impl Future<Output = T>) -> Result<T, Panicked> {
     let mut future = pin!(future);
-    poll_fn(|context| match guarded(|| future.as_mut().poll(context)) {
+    poll_fn(|context| match catch_panic(|| future.as_mut().poll(context)) {
         Ok(poll) => poll.map(Ok),
         Err(panicked) => Poll::Ready(Err(panicked)),
     })
@@ -47,7 +47,7 @@ pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result
 }
 
 /// Calls host code on an instance's thread. Panics are printed as usual.
-pub(crate) fn outside<T>(call: impl FnOnce() -> T) -> Result<T, ()> {
+pub(crate) fn catch_host_panic<T>(call: impl FnOnce() -> T) -> Result<T, ()> {
     let _scope = PanicScope::leave();
     panic::catch_unwind(AssertUnwindSafe(call)).map_err(|_shown_by_the_hook| ())
 }
@@ -60,7 +60,7 @@ pub(crate) fn keep_program_hook() {
     HOOK.call_once(|| {});
 }
 
-/// Installs our panic hook, which defers to the previous one outside a guard.
+/// Installs our panic hook, which defers to the previous one outside [`catch_panic`].
 fn install_hook() {
     if thread::panicking() {
         return; // Hooks cannot be changed now; the next call does it.
@@ -142,10 +142,10 @@ mod tests {
 
     #[test]
     fn panics_become_errors() {
-        assert_eq!(guarded(|| 7), Ok(7));
-        let message = |call: fn()| guarded(call).unwrap_err().0;
+        assert_eq!(catch_panic(|| 7), Ok(7));
+        let message = |call: fn()| catch_panic(call).unwrap_err().0;
         assert!(
-            message(|| panic!("plain")).starts_with("plain, at crates/cluster-sdk/src/interface/guard.rs:")
+            message(|| panic!("plain")).starts_with("plain, at crates/cluster-sdk/src/interface/panics.rs:")
         );
         assert!(message(|| panic!("number {}", 5)).starts_with("number 5, at "));
         assert!(message(|| panic::panic_any(5_u8)).starts_with("panic without a message, at "));
