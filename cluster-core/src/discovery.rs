@@ -1,7 +1,7 @@
 //! Tracks what the strategies report.
 //!
 //! Sources lag, fail and lose heartbeats, so a node that drops out of the reports isn't necessarily gone. Each topology
-//! therefore holds the nodes that its source currently reports, which are *confirmed*, along with those that it has
+//! therefore keeps the nodes that its source currently reports, which are *confirmed*, along with those that it has
 //! stopped reporting and why. The [crate documentation](crate#terms) defines sources, parts and heartbeats.
 //!
 //! | a known node … | becomes |

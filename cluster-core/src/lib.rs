@@ -22,6 +22,7 @@
 //! - A *heartbeat* is a report that comes from the node itself: a gossip announcement, or the renewal of its entry in a
 //!   registry. A node whose heartbeats have stopped is *silent*.
 //! - A node *answers* when its daemon replies to the failure detector. A source answers by reporting a list.
+//! - A *verdict* is the failure detector's latest result for a member, such as alive or unreachable.
 //! - A node's *description* is what it says about itself in an answer or a heartbeat: its addresses, its attributes and
 //!   whether it's serving.
 //! - An *incarnation* is one run of a node. Its number grows with each restart.

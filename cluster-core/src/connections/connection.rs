@@ -261,7 +261,7 @@ impl Connection {
 
         if recovery != Recovery::None {
             match self.state {
-                // The backoff was earned while the node was down, so it no longer applies.
+                // The failures date from when the node was down, so their backoff no longer applies.
                 State::Down { downtime, .. } => {
                     self.state = State::Down { due: now.instant, downtime };
                     self.failures = 0;

@@ -2,7 +2,8 @@
 //!
 //! A node goes *silent* when it isn't reported again within its time to live (TTL). The membership decides when to
 //! remove a node, and this file keeps that deadline. Both timers pause while the strategy is stopped or the daemon is
-//! frozen, so that our own failure never removes a node. A missing node's also pauses while its part fails. The [parent module](super) has the states of a node.
+//! frozen, so that our own failure never removes a node. A missing node's removal also pauses while its part fails. The
+//! [parent module](super) has the states of a node.
 
 use std::time::{Duration, Instant};
 
@@ -59,7 +60,7 @@ pub struct TopologySpec {
     pub parts_may_be_empty: bool,
     /// How many nodes the strategy may report, which bounds memory. A longer list is refused. Where nodes arrive one at
     /// a time, new ones are ignored instead, and those that have been silent longest are removed. Together with the
-    /// nodes that the lists have dropped, a topology holds at most twice as many.
+    /// nodes that the lists have dropped, a topology has at most twice as many.
     pub members_max: usize,
 }
 
@@ -125,14 +126,14 @@ pub(crate) struct Topology {
     has_changed: bool,
 }
 
-/// Whether the strategy says that it has a problem. Only a source without parts can fail that way, because nothing says
-/// which part is meant.
+/// Whether the strategy says that it has a problem. That only pauses the removals of a source without parts, because it
+/// doesn't say which part is failing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
     None,
-    /// It has had one since its last report, so the source fails.
+    /// The strategy has a problem, and hasn't sent a report since it began. The source counts as failing.
     Outage,
-    /// It has one, but has sent a report all the same.
+    /// The strategy has a problem, but has sent a report all the same.
     Partial,
 }
 
@@ -322,7 +323,7 @@ impl Topology {
         self.spec.has_heartbeats() || self.local().is_some_and(is_listed)
     }
 
-    /// Returns the local node, if the topology holds it.
+    /// Returns the local node, if the topology has it.
     pub(crate) fn local(&self) -> Option<&ReportedNode> {
         self.nodes.get(self.local.as_ref()?)
     }
@@ -354,11 +355,12 @@ impl Topology {
         remote.filter_map(|name| Some((name, self.nodes.get(name)?)))
     }
 
-    /// Describes the first of those nodes, unless none can have changed since the last call.
+    /// Like [`Topology::missing`], but returns `None` if no node can have changed since the last call.
     pub(crate) fn take_missing(&mut self) -> Option<Vec<MissingNode>> {
         std::mem::take(&mut self.has_changed).then(|| self.missing())
     }
 
+    /// Describes the first few remote nodes that the source does not confirm.
     pub(crate) fn missing(&self) -> Vec<MissingNode> {
         let all = self.unconfirmed().filter_map(|(_, node)| node.missing(&self.spec.prune));
         all.take(NAMES_SHOWN_MAX).collect()
@@ -553,7 +555,8 @@ impl Topology {
         // no grace period.
         let has_left = !node.is_heartbeat() && node.node.readiness() != Readiness::Ready;
 
-        // The first of each kind of answer starts its timer, and later ones must not restart it.
+        // `prune.hold` runs from the first list without the node, and `prune.after` from the first of them that has
+        // other nodes. Later lists must restart neither.
         let (known, since) = match node.status {
             Status::Unconfirmed { absence: Absence::Missing { others_since }, since } => {
                 (others_since, since)

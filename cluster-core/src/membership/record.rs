@@ -185,7 +185,8 @@ impl Record {
             }
             Observation::Dead { liveness, .. } => {
                 match liveness {
-                    // Only the network flaps. A daemon that stops or freezes gets a clean slate.
+                    // Flap damping is for bad networks, so only a lost machine counts toward it. A daemon that stops or
+                    // freezes resets it.
                     Liveness::Unreachable if answered => self.damping.handle_loss(now.instant),
                     Liveness::Unreachable => {}
                     _ => self.damping = Damping::default(),
@@ -236,7 +237,7 @@ impl Record {
         matches!(self.last, LastVerdict::Dead { liveness: Liveness::Unreachable, since } if since.instant >= time)
     }
 
-    /// Forgets the losses of the member. Returns whether it was damped.
+    /// Ends flap damping, and forgets how often the member was unreachable. Returns whether it was damped.
     pub(super) fn end_damping(&mut self) -> bool {
         std::mem::take(&mut self.damping).is_damped()
     }

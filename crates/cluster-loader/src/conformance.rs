@@ -117,7 +117,7 @@ fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin),
         return Err(failure(&error));
     }
 
-    // What passes here has to work in a plugin process too.
+    // Apply a plugin process's limits to this one, so that a plugin that passes also works when it's isolated.
     limits.apply().map_err(|error| failure(&error))?;
     let plugin = loader::load_open_file(Arc::new(copy), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;

@@ -207,7 +207,8 @@ impl InspectedPlugin {
         self.hash.get().copied()
     }
 
-    /// Returns whether a result of [`open_sealed_copy`] is this plugin. If so, no other content will be from now on.
+    /// Returns whether a result of [`open_sealed_copy`] is this plugin. If so, its hash is recorded, and a copy with
+    /// other content is refused from then on.
     pub(crate) fn accept_copy(&self, file: &File, copy: &Self) -> bool {
         let Some(hash) = copy.known_hash() else { return false };
         if copy.handshake != self.handshake {
@@ -220,7 +221,8 @@ impl InspectedPlugin {
         is_intact && *self.hash.get_or_init(|| hash) == hash
     }
 
-    /// Whether this is other code than an earlier scan found. If that was never used, only the handshakes are compared.
+    /// Whether this is other code than an earlier scan found. If the earlier file was never used, it has no hash, so
+    /// only the handshakes are compared.
     #[must_use]
     pub fn differs_from(&self, earlier: &Self) -> bool {
         self.handshake != earlier.handshake

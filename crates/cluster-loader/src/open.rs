@@ -39,11 +39,12 @@ impl Plugin for MissingPlugin {
     }
 }
 
-// This is here because opening depends on the registry, and not the other way around.
+// This isn't in `registry.rs`, because it calls `open_plugin`, and the two files would import each other.
 impl Strategies for PluginRegistry {
     fn open(&self, name: &str) -> Result<PluginHandle, Reason> {
         let source = self.find(ExportKind::Strategy, name).map_err(|error| {
-            // For an empty directory, the lookup's advice is about the daemon's command line.
+            // For an empty directory, the lookup's own advice names the daemon's flags, which a library's user doesn't
+            // have.
             let is_empty = self.sources().next().is_none() && self.files().is_empty();
             let help =
                 if is_empty { "copy the plugin's file into the directory".to_owned() } else { error.help };

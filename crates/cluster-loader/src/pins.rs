@@ -44,7 +44,8 @@ impl Selection {
                 selection.unmatched.push(name.clone());
             }
 
-            // A pin with some other plugin's hash mustn't leave the one that it names unpinned.
+            // If the pin's hash belongs to a plugin without this name, the plugin that has the name must not run
+            // unpinned instead.
             let is_satisfied = pinned.is_some_and(|plugin| plugin.manifest.has_name(name));
             for InspectedPlugin { path, manifest, .. } in &plugins {
                 if pinned.is_some_and(|plugin| plugin.manifest.name == manifest.name) {

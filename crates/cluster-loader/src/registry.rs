@@ -300,7 +300,8 @@ impl PluginRegistry {
         let mut known: BTreeSet<_> = used.iter().copied().collect();
         known.extend(self.exports().into_iter().map(|(export, _)| export.name.as_str()));
 
-        // A plugin has a table for each of its names. Until its file arrives, only their hashes connect them.
+        // A plugin may be pinned under several of its names. Until its file arrives, we can only tell from equal hashes
+        // that an unused name belongs to a plugin that is in use.
         let needed: Vec<_> = used.iter().filter_map(|name| self.pins.get(*name)).collect();
         let is_needed = |name: &str| self.pins.get(name).is_some_and(|pin| needed.contains(&pin));
 

@@ -23,7 +23,7 @@ use crate::byte_reader::{ByteReader, Truncated};
 /// Maximum size of a handshake message in bytes: a name of 255 characters and some numbers.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2_048;
 
-/// MD5 hash of the cookie and a challenge.
+/// The MD5 hash of the cookie and a challenge, which the specification calls a digest.
 pub(crate) type Proof = [u8; 16];
 
 /// Our answer to [`Status::Alive`].

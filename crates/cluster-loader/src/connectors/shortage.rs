@@ -1,4 +1,4 @@
-//! Tells the daemon's own lack of file descriptors, buffers or processes from the failure of another node.
+//! Distinguishes the daemon's own lack of file descriptors, buffers or processes from another node's failure.
 
 use std::{cell::Cell, fmt, io, os::unix::net::UnixDatagram, rc::Rc, time::Duration};
 

@@ -138,7 +138,8 @@ fn exit_with_host(socket: UnixStream) -> io::Result<()> {
         }
     })?;
 
-    // A thread can't start while a library is being loaded, so a plugin that hangs there would keep it from ever running.
+    // Wait until the thread runs, before the plugin is loaded. No thread can start while a library is loading, so a
+    // plugin that hangs there would otherwise outlive the daemon.
     started.wait();
     Ok(())
 }

@@ -44,7 +44,7 @@ use crate::{
 
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
-/// The longest time between two of them, because a new node's readiness may be waiting for the second.
+/// The longest time between two keep-alives. A new node may not be ready until its plugin's second one has arrived.
 const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_millis(2_500);
 
 /// A plugin that runs in separate processes.
@@ -94,7 +94,8 @@ impl Launcher {
         let mut command = Command::new(&self.program);
         command.arg0(format!("cluster-host: {label}")).arg(ARGUMENT).stdin(OwnedFd::from(theirs));
 
-        // Either way, the process gets its own group, so that killing it also kills whatever it starts.
+        // With or without another user, the process gets its own group, so that killing it also kills whatever it
+        // starts.
         if let Some(User { uid, gid }) = self.user {
             // Another user mustn't get the secrets in the daemon's environment.
             command.env_clear().envs(self.process.environment().variables());

@@ -61,7 +61,7 @@ impl Limits {
         reason.map_message(|it| format!("{it}; its process has reached memory_mib_max, which is {mib}"))
     }
 
-    /// Names the memory limit if a reason sounds as if it had struck.
+    /// Mentions the memory limit if a reason's words suggest that an allocation has failed.
     ///
     /// The kernel only makes an allocation fail, and keeps no record of that. By the time we hear of it, the memory may
     /// be free again, or the process gone.
@@ -75,7 +75,8 @@ impl Limits {
         }
     }
 
-    /// Returns the advice for a process that has died, since one that ignores a failed allocation just crashes.
+    /// Returns a hint about the memory limit, for a process that has died. One that ignores a failed allocation just
+    /// crashes, without saying why.
     pub(super) fn advice(self) -> Option<String> {
         let mib = self.memory_bytes_max / MIB;
         platform::CAN_LIMIT_MEMORY

@@ -126,7 +126,8 @@ impl HostClient {
             if chunk.len() <= CHUNK_BYTES_MAX {
                 self.chunk(section, chunk)?;
             } else {
-                // One record is too large to send. What's left of it is still oversized, so the host says what it lost.
+                // One record is too large for a chunk. Even shortened, it exceeds the limit for a node, so the host
+                // still notices and tells the user.
                 self.chunk(section, &shorten_record(chunk, CHUNK_BYTES_MAX))?;
             }
         }

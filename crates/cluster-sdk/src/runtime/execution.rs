@@ -53,7 +53,7 @@ pub(crate) fn run(
         Ok(Ended::Stopped(reason)) => (ExitCode::STOPPED, reason),
         Err(Panicked(message)) => (ExitCode::PANICKED, Some(message.into())),
     };
-    // An exit can't say that the source has denied access.
+    // No exit code means that the source has denied access, so report that as the health first.
     if reason.as_ref().is_some_and(Reason::is_denied) {
         shared.set_health(HealthCode::DENIED, reason.clone());
     }

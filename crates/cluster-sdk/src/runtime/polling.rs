@@ -84,7 +84,8 @@ fn report(ctx: &Context, found: Result<View>) {
     ctx.shared().set_health(health, reason);
 }
 
-/// Tells the daemon that the earlier lists no longer say who is gone, unless the change of health is about to.
+/// Tells the daemon that a lookup has failed, so that it stops removing the nodes that earlier lists lacked. For a
+/// source without parts, the first change to bad health has that effect by itself.
 fn report_failure(ctx: &Context, health: HealthCode) {
     let is_new_problem = health != HealthCode::RUNNING && !ctx.shared().has_problem();
     for part in ctx.shared().outdated_parts() {

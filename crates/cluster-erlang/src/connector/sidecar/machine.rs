@@ -23,7 +23,8 @@ use crate::distribution::{dial::Dialer, rpc::Rpc, term::Term};
 const PROMPT_MAX: Duration = Duration::from_millis(250);
 /// How long its machine has to answer. That covers one lost SYN, which TCP repeats after 1 s (RFC 6298, section 2.1).
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_250);
-/// Timeout for the calls to the local node. A check that takes this long proves nothing, because we were paused.
+/// Timeout for the calls to the local node. If a whole check takes this long, the daemon itself was paused, so the
+/// silence proves nothing.
 const CHECK_MAX: Duration = Duration::from_secs(2);
 /// A harmless request for a node's port. epmd logs an error if a connection sends none, or if it closes during an answer
 /// that takes several writes, as the list of names does.
@@ -75,7 +76,7 @@ async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
     is_machine_silent(ping, ports).await && started.elapsed() < CHECK_MAX
 }
 
-/// Whether `ping` doesn't end, and none of the ports answers.
+/// Whether the node leaves `ping` unanswered, and none of its machine's ports answers either.
 async fn is_machine_silent(ping: impl Future, Ports { peer, fixed, epmd }: Ports) -> bool {
     let mut ping = pin!(ping);
     if timeout(PROMPT_MAX, &mut ping).await.is_ok() {

@@ -163,7 +163,7 @@ impl Call<'_> {
                 reason.truncate(NODE_REASON_BYTES_MAX, NODE_REASON_BYTES_MAX);
                 truncate(node, NAME_BYTES_MAX);
             }
-            // That's how a diagnosis ends, with its result as the message.
+            // A diagnosis exits as `FINISHED` with its checks as JSON in the message, so that message gets more room.
             Self::Exited { kind: ExitCode::FINISHED, reason } => {
                 reason.truncate(JSON_BYTES_MAX, HELP_BYTES_MAX);
             }

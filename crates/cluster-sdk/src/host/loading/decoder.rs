@@ -83,7 +83,8 @@ pub struct CallDecoder {
     /// The host's subscriber. A statically linked plugin's threads have a different default subscriber, which would
     /// attribute the host's log lines to the plugin.
     dispatch: Dispatch,
-    /// The thread that has started the instance. A plugin may call back on it, and then there's nobody to wait for.
+    /// The thread that started the instance. A plugin may call back on it, and such a call is never slowed down,
+    /// because that would block the host itself.
     host_thread: ThreadId,
     call_rate: Mutex<CallRate>,
     log_rate: Mutex<LogRate>,
@@ -132,7 +133,8 @@ impl CallDecoder {
         });
     }
 
-    /// Calls host code. A panic there isn't the plugin's fault.
+    /// Calls host code, and returns `otherwise` if the instance has exited or the host panics, which isn't the plugin's
+    /// fault.
     fn call_host_unless_exited<T>(&self, otherwise: T, call: impl FnOnce(&dyn HostCallbacks) -> T) -> T {
         if self.has_exited() { otherwise } else { self.call_host(call).unwrap_or(otherwise) }
     }
@@ -238,7 +240,8 @@ impl CallDecoder {
         let after = status.1.after(&mut report, flaws);
         self.call_host_unless_exited(Err(ReportError::HostFailed), |callbacks| callbacks.report(report))?;
 
-        // A report means that the strategy has finished starting, which the findings mustn't take back.
+        // A report means that the strategy has finished starting. New findings make us send the status again, and it
+        // must not still say `starting` then.
         if after != status.1 && status.0.health == Health::Starting {
             status.0.health = Health::Running;
         }

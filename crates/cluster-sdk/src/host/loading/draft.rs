@@ -17,7 +17,7 @@ const BUG_HELP: &str = "report it to the plugin's author";
 /// An instance's list between its `begin` and its `commit`.
 #[derive(Default)]
 pub(super) enum ListState {
-    /// There is none until the next `begin`.
+    /// No list is being sent. Lasts until the next `begin`.
     #[default]
     Idle,
     /// Chunks are being collected, until the `commit` or a refusal.

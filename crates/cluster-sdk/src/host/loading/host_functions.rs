@@ -66,12 +66,12 @@ unsafe fn borrow<'a>(reason: RawReason) -> ReasonBytes<'a> {
 }
 
 unsafe extern "C" fn heartbeat<C: RawHostCalls>(ctx: HostCtx) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Heartbeat) };
 }
 
 unsafe extern "C" fn log<C: RawHostCalls>(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Log { level, target: target.as_slice(), message: message.as_slice() }) };
 }
 
@@ -81,7 +81,7 @@ unsafe extern "C" fn report_begin<C: RawHostCalls>(
     completeness: CompletenessCode,
     ttl_ms: u64,
 ) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ReportBegin { kind, completeness, ttl_ms }) }
 }
 
@@ -90,12 +90,12 @@ unsafe extern "C" fn report_chunk<C: RawHostCalls>(
     section: SectionCode,
     records: Bytes,
 ) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ReportChunk { section, records: records.as_slice() }) }
 }
 
 unsafe extern "C" fn report_commit<C: RawHostCalls>(ctx: HostCtx) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ReportCommit) }
 }
 
@@ -105,7 +105,7 @@ unsafe extern "C" fn status<C: RawHostCalls>(
     reason: RawReason,
     counters: Bytes,
 ) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Status { health, reason: borrow(reason), counters: counters.as_slice() }) };
 }
 
@@ -115,7 +115,7 @@ unsafe extern "C" fn completed<C: RawHostCalls>(
     outcome: OutcomeCode,
     reason: RawReason,
 ) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Completed { op, outcome, reason: borrow(reason) }) };
 }
 
@@ -126,38 +126,38 @@ unsafe extern "C" fn connection<C: RawHostCalls>(
     up: Flag,
     reason: RawReason,
 ) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe {
         call::<C>(ctx, Call::Connection { generation, node: node.as_slice(), up, reason: borrow(reason) });
     }
 }
 
 unsafe extern "C" fn connections_begin<C: RawHostCalls>(ctx: HostCtx, generation: u64) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ConnectionsBegin { generation }) }
 }
 
 unsafe extern "C" fn connections_chunk<C: RawHostCalls>(ctx: HostCtx, records: Bytes) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ConnectionsChunk { records: records.as_slice() }) }
 }
 
 unsafe extern "C" fn connections_commit<C: RawHostCalls>(ctx: HostCtx) -> Code {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::ConnectionsCommit) }
 }
 
 unsafe extern "C" fn availability<C: RawHostCalls>(ctx: HostCtx, available: Flag, reason: RawReason) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Availability { available, reason: borrow(reason) }) };
 }
 
 unsafe extern "C" fn local<C: RawHostCalls>(ctx: HostCtx, node: Bytes) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Local { node: node.as_slice() }) };
 }
 
 unsafe extern "C" fn exited<C: RawHostCalls>(ctx: HostCtx, kind: ExitCode, reason: RawReason) {
-    // SAFETY: see the heading.
+    // SAFETY: the plugin passes the context that we lent it, and any bytes are valid during the call.
     unsafe { call::<C>(ctx, Call::Exited { kind, reason: borrow(reason) }) };
 }

@@ -11,7 +11,7 @@ const PAUSE_PER_CALL: Duration = Duration::from_millis(1);
 /// In how many windows in a row an instance must be slowed down to deserve a warning. A large cluster causes a burst now
 /// and then.
 const SLOWED_WINDOWS_MIN: u32 = 3;
-/// A window that has lasted this long was followed by silence, and not by a wait.
+/// If no call has ended a window after this long, the instance has gone quiet, so its run of slowed windows is over.
 const QUIET_AFTER: Duration = Duration::from_secs(5);
 
 const LOG_WINDOW: Duration = Duration::from_secs(10);

@@ -136,8 +136,6 @@ impl Protocol {
         self.burst.is_changed
     }
 
-    // Inputs
-
     /// Handles a change to the local node, which is `None` while it isn't part of the cluster.
     pub fn handle_local(&mut self, local: Option<Node>, now: Instant) {
         if let Some(local) = &local {
@@ -292,8 +290,6 @@ impl Protocol {
             self.reports.push_back(Report::Reset(View::partial([])));
         }
     }
-
-    // Outputs
 
     pub fn poll_operation(&self, now: Instant) -> Option<StoreOperation> {
         match self.connection {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use cluster_types::Reason;
 use tokio::time::Instant;
 
-/// For how many intervals a failure is remembered. A broken watch pauses for one, and has another to fail again.
+/// For how many intervals a failure is remembered. A broken watch is retried after one interval, and the second gives
+/// it time to fail again.
 const REMEMBERED_INTERVALS: u32 = 2;
 
 /// The recent failures of [`Registry::changed`](crate::Registry::changed).
@@ -17,9 +18,9 @@ pub(super) struct WatchFailures {
 
 #[derive(Debug)]
 enum WatchFailure {
-    /// Servers and proxies close idle connections, so this isn't worth reporting.
+    /// The first failure in a while. It isn't reported, because servers and proxies close idle connections.
     Single { at: Instant },
-    /// It came soon after the one before.
+    /// A failure soon after another, which means that the watch is broken.
     Repeated { at: Instant, reason: Reason },
 }
 
