@@ -351,7 +351,7 @@ update(Instance, Update) ->
 init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
     process_flag(trap_exit, true),
-    cluster_host_endpoints:create_table(),
+    cluster_host_endpoints:ensure_table(),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
     %% This is normal in development.
@@ -492,6 +492,8 @@ code_change({down, Version}, #state{daemon = Daemon} = State, _Extra) when Versi
 code_change(_Version, #state{} = State, _Extra) ->
     {ok, State};
 code_change(_Version, Flat, _Extra) ->
+    %% Some of these versions have a table with another name and other rows.
+    cluster_host_endpoints:ensure_table(),
     Fields = maps:from_list(lists:zip(?FLAT_FIELDS, tl(tuple_to_list(Flat)))),
     {ok, to_state(record_info(fields, state), Fields#{daemon => cluster_host_daemon:from_map(Fields)})}.
 

@@ -8,7 +8,7 @@
 -module(cluster_host_endpoints).
 
 -export([lookup/3, watch/3]).
--export([create_table/0, handle_call/3, handle_message/1, handle_down/2, messages/0, next/1, expire/1]).
+-export([ensure_table/0, handle_call/3, handle_message/1, handle_down/2, messages/0, next/1, expire/1]).
 -export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
 
 -type service() :: unicode:chardata() | atom().
@@ -93,9 +93,10 @@ pair({Key, Value}) ->
 
 
 %% The server runs this function and the remaining ones.
--spec create_table() -> ok.
-create_table() ->
-    ets:new(table_name(), [named_table, {read_concurrency, true}]),
+-spec ensure_table() -> ok.
+ensure_table() ->
+    Name = table_name(),
+    ets:whereis(Name) =:= undefined andalso ets:new(Name, [named_table, {read_concurrency, true}]),
     ok.
 
 

@@ -135,7 +135,7 @@ defmodule HotUpgradeTest do
     write("#{ebin}/#{name}.appup", {version, steps, steps})
   end
 
-  defp instruction(:cluster_host), do: {:update, :cluster_host, {:advanced, []}}
+  defp instruction(:cluster_host), do: {:update, :cluster_host, {:advanced, []}, [:cluster_host_endpoints]}
   defp instruction(module) when module in [:shop, :cluster_host_instance], do: {:update, module, :supervisor}
   defp instruction(module), do: {:load_module, module}
 
