@@ -102,11 +102,11 @@ add() {
 }
 # The workspace's default features would put the strategies on the bare daemon's list.
 describe . --no-default-features
-add cluster-host-bare bin/cluster-host cluster-host-bare/cluster-host-bare_bin.cdx.json "$stage"
+add cluster-host-bare bin/cluster-host crates/cluster-host-bare/cluster-host-bare_bin.cdx.json "$stage"
 describe .
 describe plugins/strategy-ec2
 add cluster-host cluster-host cluster-host/cluster-host_bin.cdx.json "$bundle"
-crates=(cluster-host-bare)
+crates=(crates/cluster-host-bare)
 for plugin in $plugins; do
     file=libstrategy_$plugin.$suffix
     crate=strategy-$plugin

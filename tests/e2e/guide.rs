@@ -53,7 +53,7 @@ const BUILT: [&str; 5] = ["target", "dist", "_build", "deps", "node_modules"];
 
 /// Returns the root of the repository.
 fn repository() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
 }
 
 /// Returns the files with this extension below a directory, without hidden directories and build results.

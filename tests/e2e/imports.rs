@@ -98,7 +98,7 @@ fn the_controller_does_no_io() {
         assert!(!importers.iter().any(|it| it == "controller"), "the controller imports {module}");
     }
 
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/cluster-engine/src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cluster-engine/src");
     let mut paths = vec![source.join("controller.rs"), source.join("controller")];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
@@ -115,7 +115,7 @@ fn the_controller_does_no_io() {
 
 #[test]
 fn each_crate_uses_only_what_the_architecture_allows() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let graph = crate_graph(&fs::read_to_string(root.join("ARCHITECTURE.md")).unwrap());
 
     for package in packages() {
@@ -159,7 +159,7 @@ fn a_path_without_use_is_an_import() {
 
 /// Returns the directories of the product's crates.
 fn packages() -> Vec<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut packages = Vec::new();
     for parent in [".", "crates", "plugins"] {
         for entry in fs::read_dir(root.join(parent)).unwrap().map(Result::unwrap) {
@@ -257,7 +257,7 @@ fn assert_no_cycle(package: &str) {
 fn imports(package: &str) -> Imports {
     let mut files = BTreeMap::new();
     read_directory(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/src")),
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../{package}/src")),
         &ModulePath::new(),
         &mut files,
     );

@@ -140,7 +140,7 @@ fn real_a_generated_client_reads_each_resource() {
         assert!(draining.cli("drain").status.success());
         dead.kill();
         wait_answer(lab, &watcher, "NXDomain");
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/api/generated_client.py");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/api/generated_client.py");
         recipe::output(
             Command::new("python3").arg(script).arg(watcher.socket()).current_dir(directory.path()),
         );

@@ -20,7 +20,7 @@ use crate::harness::{
 };
 
 pub(super) fn deploy(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
 }
 
 fn promtool(arguments: &[&str], input: &str) -> Output {
@@ -241,7 +241,7 @@ fn long_an_alert_fires_when_a_daemon_is_killed() {
 
 /// Returns the configuration from the guide in which a daemon lists the targets, with the ports of this test.
 fn discovery(api: u16, probes: u16) -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/monitoring.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/monitoring.md");
     let page = fs::read_to_string(page).unwrap();
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let block = blocks.find(|block| block.contains("http_sd_configs:")).unwrap();

@@ -26,14 +26,14 @@ const NAMESPACES: [&str; 7] =
 #[test]
 #[ignore = "needs namespaces, ip, curl, python3"]
 fn long_one_file_and_one_command_cover_all_services() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/one_machine.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/one_machine.sh");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script]).arg(linked_program()));
 }
 
 #[test]
 #[ignore = "needs namespaces, ip"]
 fn long_ipv6_seeds_select_an_ipv6_address() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/ipv6_seeds.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/ipv6_seeds.sh");
     let program = env!("CARGO_BIN_EXE_cluster-host-bare");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
 }
@@ -41,7 +41,7 @@ fn long_ipv6_seeds_select_an_ipv6_address() {
 #[test]
 #[ignore = "needs namespaces, ip, jq, python3"]
 fn long_the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/entrypoint.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/entrypoint.sh");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script]).arg(linked_program()));
 }
 

@@ -88,7 +88,7 @@ fn the_config_files_are_valid() {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/kubernetes")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/kubernetes")
 }
 
 /// Returns the Kubernetes objects of all examples.

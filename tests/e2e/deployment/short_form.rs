@@ -53,7 +53,7 @@ fn check_with_cookie(config: &str, plugins: &Plugins, cookie: &str) -> (Option<i
 fn as_root_one_file_runs_two_services_on_three_machines_without_privileges() {
     let prefix = private_directory();
     make(&["install", "PLUGINS=gossip", &format!("PREFIX={}", prefix.path().display())]);
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/three_machines.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/three_machines.sh");
     let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
     recipe::output(Command::new("unshare").args(namespaces).args(["bash", script]).arg(prefix.path()));
 }

@@ -20,7 +20,7 @@ fn run(command: &mut Command, package: &str) -> String {
 }
 
 fn root() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 /// Writes the completions for a shell to a file, and returns its path.

@@ -295,7 +295,7 @@ fn code() -> &'static Path {
     CODE.get_or_init(|| {
         need("erlc", "erlang-base");
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("steered");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/harness/steered.erl");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/e2e/harness/steered.erl");
         fs::create_dir_all(&directory).unwrap();
         let scratch = tempfile::tempdir_in(&directory).unwrap();
         let compiled = Command::new("erlc").arg("-o").arg(scratch.path()).arg(source).output().unwrap();

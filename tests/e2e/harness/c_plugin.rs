@@ -15,7 +15,7 @@ pub(crate) fn build(plugins: &Plugins, changes: &[(&str, &str)]) -> PathBuf {
 
 /// Like [`build`], with more arguments for the compiler.
 pub(crate) fn build_with(plugins: &Plugins, changes: &[(&str, &str)], arguments: &[&str]) -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut source = fs::read_to_string(root.join("examples/strategy-c/machines.c")).unwrap();
     for (old, new) in changes {
         assert!(source.contains(old), "{old}");

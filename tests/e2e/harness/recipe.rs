@@ -22,7 +22,7 @@ pub(crate) const SHOP: &str = "#!/bin/sh\nexec python3 -m http.server --director
 /// `toml`.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let page =
-        fs::read_to_string(format!("{}/../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        fs::read_to_string(format!("{}/../../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let blocks = page.split("```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     blocks.map(|block| block.replace(SECRET_FILE, &format!("{SECRET:?}"))).collect()
 }

@@ -16,7 +16,7 @@ pub(crate) fn need(program: &str, package: &str) {
 /// Runs `make` with the program and the plugins of this test run, in place of a release build.
 pub(crate) fn make(arguments: &[&str]) {
     let output = Command::new("make")
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))
         .args(["--assume-old=build", concat!("PROGRAM=", env!("CARGO_BIN_EXE_cluster-host-bare"))])
         .arg(format!("LIBRARIES={}", built(GOSSIP).parent().unwrap().display()))
         .args(arguments)

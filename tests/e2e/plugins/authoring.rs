@@ -25,7 +25,7 @@ fn command(directory: &Path, program: &str) -> Command {
     command.args(["--signal=KILL", SECONDS_MAX, program]).current_dir(directory);
     command
         .env("PATH", path)
-        .env("CLUSTER_HOST_SDK", concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+        .env("CLUSTER_HOST_SDK", concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .env("CARGO_NET_OFFLINE", "true")
         .env("CARGO_TERM_COLOR", "never")
         .env("NO_COLOR", "1");

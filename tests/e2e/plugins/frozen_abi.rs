@@ -12,7 +12,7 @@ use crate::{
     plugins::conformance::assert_conforms,
 };
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 fn witness() -> Plugins {
     let plugins = Plugins::with(&[]);

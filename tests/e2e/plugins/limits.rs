@@ -43,7 +43,7 @@ const OF_CONNECTORS: [(&str, &str); 6] = [
 
 fn build() -> Plugins {
     let plugins = Plugins::with(&[]);
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let include = root.join("crates/cluster-sdk/include");
     c_plugin::compile(
         &root.join("tests/e2e/plugins/abusive.c"),

@@ -120,7 +120,7 @@ fn an_unexpanded_variable_is_refused_as_a_secret_from_any_source() {
 #[test]
 #[ignore = "needs namespaces, root"]
 fn as_root_the_daemon_loads_other_users_files_and_commands_do_not() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/plugins/other_users.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/plugins/other_users.sh");
     let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
     let files = [PROGRAM.into(), built(BASIC), built(FAULTY)];
     recipe::output(Command::new("unshare").args(namespaces).args(["bash", script]).args(files));

@@ -197,8 +197,8 @@ fn long_discover_creates_no_table() {
 #[ignore = "make test-long"]
 fn long_the_page_has_the_table_and_its_rights() {
     let server = Postgres::start();
-    let page =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/strategies/postgres.md")).unwrap();
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/strategies/postgres.md"))
+        .unwrap();
     let sql = page.split("```").find_map(|block| block.strip_prefix("text figure\nCREATE ROLE")).unwrap();
     server.run("REVOKE ALL ON SCHEMA public FROM PUBLIC; GRANT USAGE ON SCHEMA public TO PUBLIC");
     server.run(&format!("CREATE ROLE{sql}"));

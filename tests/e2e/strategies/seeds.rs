@@ -311,7 +311,7 @@ fn long_dns_supplies_seeds() {
 fn long_the_frozen_c_plugin_supplies_seeds() {
     lab::run(3, |lab| {
         let plugins = Plugins::with(&[]);
-        let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/frozen");
+        let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/frozen");
         compile(&frozen.join("witness.c"), &frozen, &plugins.path().join("libwitness.so"));
         fs::write("/run/hosts", format!("{} h\n", lab.address(1))).unwrap();
         lab::tool("mount", &["--bind", "/run/hosts", "/etc/hosts"], "");

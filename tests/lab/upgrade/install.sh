@@ -6,7 +6,7 @@ set -euo pipefail
 source=$1 build=$2 destination=$3
 
 # Older commits have other names for the two programs.
-if [[ -d $source/cluster-host-bare ]]; then
+if grep --quiet cluster-host-bare "$source/Cargo.toml"; then
     bare=cluster-host-bare bundle=cluster-host
 else
     bare=cluster-host bundle=cluster-host-bundle

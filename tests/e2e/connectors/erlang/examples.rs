@@ -23,7 +23,7 @@ struct Example {
 impl Example {
     fn copy(name: &str) -> Self {
         let (site, directory) = (Site::new(), private_directory());
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples").join(name);
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(name);
         let copied = Command::new("cp").arg("-r").arg(source).arg(directory.path().join("example")).status();
         assert!(copied.unwrap().success());
         let cookie = site.write_cookie(".erlang.cookie", COOKIE);

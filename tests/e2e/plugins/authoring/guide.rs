@@ -8,7 +8,7 @@ const POLL_LINES_MAX: usize = 25;
 
 #[test]
 fn the_example_is_short() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/plugins/writing-a-strategy.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/plugins/writing-a-strategy.md");
     let page = fs::read_to_string(page).unwrap();
     let code = page.split_once("cat > src/lib.rs <<'EOF'\n").unwrap().1;
     let code = code.split_once("\nEOF\n").unwrap().0;

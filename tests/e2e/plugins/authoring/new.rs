@@ -181,7 +181,7 @@ opts = { isolation = \"in-process\" }
 fn long_builds_with_a_checkout_below_any_path() {
     let directory = private_directory();
     let checkout = directory.path().join("newcomer's Newcomer @SDK@ @CRATE@");
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     fs::create_dir(&checkout).unwrap();
     for part in ["Cargo.toml", "Cargo.lock", "cluster-core", "crates"] {
         run(repository, "cp", &["-r", part, checkout.to_str().unwrap()]);
@@ -195,7 +195,7 @@ fn long_builds_with_a_checkout_below_any_path() {
 /// `cluster-host`.
 #[test]
 fn new_crates_contain_the_tested_templates() {
-    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-host/templates");
+    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-host/templates");
     for (kind, crate_name) in [
         ("poll", "strategy-newcomer"),
         ("watch", "strategy-newcomer"),
@@ -251,7 +251,7 @@ fn the_sdk_comes_from_the_checkout_around_the_project_or_else_must_be_named() {
 /// once.
 #[test]
 fn examples_have_the_dependencies_with_which_they_are_tested() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     let dependencies = |directory: String| {
         let manifest = fs::read_to_string(repository.join(directory).join("Cargo.toml")).unwrap();
         let manifest: toml::Table = manifest.parse().unwrap();

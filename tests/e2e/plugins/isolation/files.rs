@@ -41,7 +41,8 @@ fn without_memfd_a_private_copy_is_loaded() {
     for isolation in ["in-process", "process"] {
         let (plugins, directory) = (Plugins::with(&[]), private_directory());
         let (plugin, at) = (c_plugin::build(&plugins, &[]), |name| directory.path().join(name));
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/plugins/isolation/without_memfd.c");
+        let source =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/plugins/isolation/without_memfd.c");
         assert!(Command::new("cc").args([source, "-o"]).arg(at("filter")).status().unwrap().success());
         fs::write(at("nodes"), "a@h").unwrap();
         let host = Host::start(Launch {

@@ -16,7 +16,7 @@ const GROUP: Ipv4Addr = Ipv4Addr::new(230, 1, 1, 251);
 
 /// Returns the names and contents of the recorded datagrams in a directory.
 fn fixtures(directory: &str) -> Vec<(String, Vec<u8>)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/libcluster").join(directory);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/libcluster").join(directory);
     let entries = fs::read_dir(&root).unwrap_or_else(|error| panic!("{}: {error}", root.display()));
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();

@@ -16,7 +16,7 @@ struct Peer(Process);
 impl Peer {
     fn start(lan: &Lan, node: &str, version: u8, secret: Option<&str>) -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../tests/e2e/strategies/gossip/libcluster_peer.escript");
+            .join("../../tests/e2e/strategies/gossip/libcluster_peer.escript");
         let found = Command::new("sh").args(["-c", "command -v escript >/dev/null"]).status();
         assert!(
             found.is_ok_and(|found| found.success()),
