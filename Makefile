@@ -1,5 +1,8 @@
-# The targets of users, and of a first change. The included files have the others, which `make help-all` lists.
-# A rule without a `##` description is a step of another target, or of a workflow.
+# The targets for users. The included files have the six commands that check the code, and those for a release.
+#
+# `make help` lists a rule with a `##` description, `make help-all` also one with `#+`, and `make lab` one with `#:`.
+# Any other rule prepares something that several of those need. A target with `::` rules has independent steps, so
+# `make --keep-going` runs them all even if one fails.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -33,7 +36,7 @@ ifeq ($(shell uname -sm),Linux x86_64)
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
-include $(patsubst %,scripts/make/%.mk,tests lab lint platforms reliability bench release)
+include $(patsubst %,scripts/make/%.mk,tests lint lab servers platforms reliability bench release)
 
 # Without default features, the daemon's crate doesn't compile the strategies. The README goes on to use this build
 # as `cluster-host`, a name that Cargo takes back when it next builds the complete program.
@@ -73,28 +76,18 @@ elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/
 	$(BUILD_BUNDLE)
 	scripts/elixir-package.sh dist/cluster_host "$(BUNDLE)"
 
-.PHONY: test
-test: $(if $(IS_MAC),test-portable demo,test-unmarked test-demo test-smoke) ## Run the tests for each commit
-
-.PHONY: lint
-lint: fmt erlang-format clippy doc deny ## Check the format, Clippy, rustdoc and licences
-
-.PHONY: test-all
-test-all: test lint-all test-long memcheck test-real faults platforms sim ## Run the lints and the test suites, including other platforms. Takes about two hours
-
 .PHONY: clean
 clean: ## Remove target/, and the built plugins in plugins/
 	$(CARGO) clean
 	rm -f plugins/*.$(SO)
 
-# Prints the targets with a description, from the files that follow.
-LIST_TARGETS = awk -F ':.*\#\# ' 'FNR == 1 && NR > 1 { print "" } /^[a-z0-9-]+:.*\#\# / { printf "  make %-12s %s\n", $$1, $$2 }'
+# MARK, FILES: prints the targets whose description has this mark.
+list_targets = awk -F ':.*$(1) ' '/^[a-z0-9-]+:.*$(1) / { printf "  make %-12s %s\n", $$1, $$2 }' $(2)
+EVERYDAY := \#\#
+RARE := \#[+]
 
-.PHONY: help
-help:
-	@$(LIST_TARGETS) Makefile
-	@echo 'To list the other targets too, run `make help-all`.'
-
-.PHONY: help-all
-help-all:
-	@$(LIST_TARGETS) $(MAKEFILE_LIST)
+.PHONY: help help-all
+help help-all:
+	@echo 'Build and install:'; $(call list_targets,$(EVERYDAY),Makefile)
+	@echo; echo 'Check a change:'; $(call list_targets,$(EVERYDAY),$(filter %.mk,$(MAKEFILE_LIST)))
+	@echo; $(if $(filter help,$@),echo 'To list the other targets: make help-all',echo 'Maintain and release:'; $(call list_targets,$(RARE),$(MAKEFILE_LIST)))

@@ -16,19 +16,19 @@ jobs:
       fail-fast: false
       matrix:
         set:
-          - sim
+          - sim SIZE=large
           - fuzz
-          - soak
-          - platforms
-          - test-real PARTS="recipes dialyzer"
+          - lab SUITE=soak
+          - lab SUITE=platforms
+          - lab SUITE="recipes dialyzer"
           - lab SUITE=stable-names
           - lab SUITE=library
           - lab SUITE=languages
           - lab SUITE=machines
           - lab SUITE=docker
-          - test-elixir MIX_TEST_OPTIONS="--only deploys"
-          - test-each-crate
-          - newest-dependencies
+          - lab SUITE=elixir OPTIONS="--only deploys"
+          - lab SUITE=each-crate
+          - lab SUITE=newest-dependencies
           - dist-check
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
@@ -44,6 +44,6 @@ jobs:
       - if: failure() && matrix.set == 'fuzz'
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: failing-inputs, path: tests/fuzz/artifacts }
-      - if: failure() && matrix.set == 'platforms'
+      - if: failure() && matrix.set == 'lab SUITE=platforms'
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: logs, path: /tmp/failed-test-*.log }

@@ -1,5 +1,5 @@
-# A tag publishes a release. A manual run builds and tests the same files, and publishes nothing. See "Releasing" in
-# CONTRIBUTING.md.
+# A tag publishes a release. A manual run builds and tests the same files, and publishes nothing. See
+# docs/internals/releasing.md.
 name: Release
 
 on:
@@ -152,7 +152,14 @@ jobs:
         with: { otp-version: "29", elixir-version: "1.20" }
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: { name: checksums, path: dist }
-      - run: make hex-docs
+      - run: scripts/elixir-package.sh dist/hex --checksums dist/SHA256SUMS
+      - run: mix hex.build
+        working-directory: dist/hex
+      # Compiling the package would download its program, which the documentation doesn't need.
+      - name: Build the pages for HexDocs, and fail on a broken reference
+        working-directory: dist/hex
+        env: { MIX_ENV: docs, CLUSTER_HOST_PLATFORM: none }
+        run: mix deps.get && mix docs --warnings-as-errors
       - name: Download the published program, as a user does
         working-directory: dist/hex
         run: mix compile && _build/dev/lib/cluster_host/priv/cluster-host --version

@@ -21,17 +21,17 @@ jobs:
       matrix:
         set:
           - test
-          - lint-all
+          - lint
           - test-long
-          - test-real PARTS="servers elixir"
-          - sim-small
-          - faults
-          - memcheck
+          - lab SUITE="servers newest-otp"
+          - sim
+          - lab SUITE=faults
+          - lab SUITE=memcheck
           - lab SUITE="netsplits failover"
           - lab SUITE=pods
-          - test-real PARTS="plugin-release ec2"
+          - lab SUITE="plugin-release ec2"
           - semver
-          - test-elixir
+          - lab SUITE=elixir
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90
@@ -104,7 +104,11 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
-      - run: make oldest-rust
+      - name: Check the code with the compiler of `rust-version`
+        run: |
+          rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$rust" --profile minimal --no-self-update
+          rustup run "$rust" cargo check --locked --workspace --all-targets
 
   otp:
     strategy:
@@ -126,4 +130,4 @@ jobs:
           rebar3-version: ${{ matrix.rebar3 }}
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make test-elixir MIX_TEST_OPTIONS="--include rebar3 ${{ matrix.options }}"
+      - run: make lab SUITE=elixir OPTIONS="--include rebar3 ${{ matrix.options }}"

@@ -1,16 +1,16 @@
 # The Python suites in tests/lab, which run real programs on networks of Linux namespaces. `make lab SUITE=NAME` runs the
-# rule lab-NAME, and `make lab` lists the rules' descriptions.
+# rule lab-NAME, and `make lab` lists the descriptions of those rules, including the ones in the other files.
 
 LAB := python3 -B -m tests.lab
 DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET)/debug/deps"
 
 define LIST_SUITES
-echo 'Run a suite with `make lab SUITE=NAME`, and add OPTIONS=--help to see its options.'; \
-awk -F ':.*#: ' '/^lab-[a-z-]+:.*#: / { printf "  %-14s %s\n", substr($$1, 5), $$2 }' scripts/make/lab.mk
+echo 'Run a suite with `make lab SUITE=NAME`, or several with SUITE="NAME NAME". Those in tests/lab take OPTIONS=--help.'; \
+awk -F ':.*#: ' '/^lab-[a-z-]+:.*#: / { printf "  %-20s %s\n", substr($$1, 5), $$2 }' $(MAKEFILE_LIST) | sort
 endef
 
 .PHONY: lab
-lab: $(SUITE:%=lab-%) ## Run a suite on simulated networks, or list the suites. Options: SUITE, OPTIONS
+lab: $(SUITE:%=lab-%) ## Run a suite with real networks, servers or tools, or list the suites. Options: SUITE, OPTIONS
 ifndef SUITE
 	@$(LIST_SUITES)
 endif

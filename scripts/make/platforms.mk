@@ -1,4 +1,4 @@
-# Other platforms, from Linux. docs/operations/platforms.md says what each step shows.
+# The suites of `make lab` that build the code in other ways: for other platforms, and with other dependencies.
 
 # These builds use another compiler, which would invalidate the results in the usual directory.
 PLATFORMS := $$TARGET_ROOT/platforms
@@ -6,54 +6,44 @@ CROSS := PATH="$$TARGET_ROOT"/cross/bin:$$PATH
 FOR_MACOS := --target aarch64-apple-darwin --target-dir "$(PLATFORMS)"
 WINDOWS_PACKAGES := $(addprefix --package ,libcluster cluster-sdk strategy-gossip strategy-dns strategy-k8s)
 
-.PHONY: setup-platforms
-setup-platforms:
+# docs/operations/platforms.md says what each step shows. The tests share Wine's prefix, so they take turns.
+.PHONY: lab-platforms
+lab-platforms: RUST_TEST_THREADS = 1
+lab-platforms: export WINDOWS_NODE = $(TARGET_ROOT)/platforms/x86_64-pc-windows-msvc/debug/portable-node.exe
+lab-platforms: export WINEPREFIX = $(TARGET_ROOT)/platforms/wine
+lab-platforms: export WINEDEBUG = -all
+lab-platforms: debug fetch setup-tests #: Builds for Windows, ARMv7 and macOS, and nodes under Wine. Needs micromamba or rustup
 	scripts/setup/cross.sh
 	scripts/setup/tests.sh windows
-
-.PHONY: platforms
-platforms: windows-build check-windows check-armv7 link-macos-example macos test-wine ## Build for Windows, ARMv7 and macOS, and run nodes under Wine. Needs micromamba or rustup
-
-.PHONY: windows-build
-windows-build: setup-platforms
 	scripts/cross/windows.sh build --package portable-node
-
-.PHONY: check-windows
-check-windows: setup-platforms
 	scripts/cross/windows.sh clippy $(WINDOWS_PACKAGES) --features cluster-sdk/http,cluster-sdk/testing,cluster-sdk/tls-lenient,cluster-sdk/watch -- --deny warnings
-
 # conda-forge has no standard library for this target, so Cargo builds one.
-.PHONY: check-armv7
-check-armv7: setup-platforms
 	$(CROSS) RUSTC_BOOTSTRAP=1 cargo-zigbuild check -Zbuild-std=std --locked --target armv7-unknown-linux-gnueabihf \
 	    --target-dir "$(PLATFORMS)/armv7" --package libcluster
-
 # Zig has stubs for macOS's C library, so this needs no SDK from Apple.
-.PHONY: link-macos-example
-link-macos-example: setup-platforms
 	$(CROSS) cargo-zigbuild build $(FOR_MACOS) --manifest-path examples/Cargo.toml --package cache-example
-
 # The daemon also uses three of Apple's frameworks. scripts/cross/frameworks lists the symbols that it takes from them.
-.PHONY: macos
-macos: setup-platforms
 	$(CROSS) cargo-zigbuild clippy --locked $(FOR_MACOS) --package 'cluster-*' --package 'strategy-*' -- --deny warnings
 	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host-bare --bin cluster-host-bare -- \
 	    -L "framework=$$PWD/scripts/cross/frameworks"
-
-# The tests share Wine's prefix, so they take turns. The DLL is the one that Wine 8 lacks.
-.PHONY: test-wine
-test-wine: RUST_TEST_THREADS = 1
-test-wine: export WINDOWS_NODE = $(TARGET_ROOT)/platforms/x86_64-pc-windows-msvc/debug/portable-node.exe
-test-wine: export WINEPREFIX = $(TARGET_ROOT)/platforms/wine
-test-wine: export WINEDEBUG = -all
-test-wine: debug fetch setup-tests windows-build
 	$(WITH) namespaces ip -- scripts/isolated.sh sh -c 'wineboot --init && wineserver --wait'
+# Wine 8 lacks this DLL.
 	cp "$(PLATFORMS)/windows-shims/bcryptprimitives.dll" "$$(dirname "$$WINDOWS_NODE")"
 	$(WITH) namespaces ip nft -- scripts/isolated.sh $(RUST_TESTS) --ignored wine::
 
-# The tests that don't need Linux, which `make test` runs on a Mac.
-.PHONY: test-portable
-test-portable:
-	$(CARGO) test --locked --no-fail-fast --test strategies --package cluster-host
-	$(CARGO) test --locked --no-fail-fast --lib --test portable \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-engine cluster-loader cluster-types libcluster strategy-gossip portable-node)
+# Without our lock file, a plugin gets the newest dependencies, so this result changes without a commit.
+.PHONY: lab-newest-dependencies
+lab-newest-dependencies: NEWEST = $(TARGET)/newest-dependencies
+lab-newest-dependencies: debug #: A new plugin, with the newest versions of its dependencies
+	rm -rf "$(NEWEST)/plugin"
+	"$(TARGET)/debug/cluster-host-bare" plugins new newest --sdk . --path "$(NEWEST)/plugin"
+	rm "$(NEWEST)/plugin/Cargo.lock"
+	RUSTFLAGS=--deny=warnings $(CARGO) check --manifest-path "$(NEWEST)/plugin/Cargo.toml" --target-dir "$(NEWEST)/build" \
+	    --all-targets --features "$(addprefix cluster-sdk/,http process tls-lenient watch)"
+
+# Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
+.PHONY: lab-each-crate
+lab-each-crate: #: Each crate's tests on their own, with only that crate's features
+	for crate in libcluster cluster-{core,client,sdk,detector,engine,erlang,loader,host,host-bare} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	    $(CARGO) test --quiet --package "$$crate"; \
+	done

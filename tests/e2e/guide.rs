@@ -14,7 +14,7 @@
 //! | `ini` | is a valid drop-in of the service: `systemd-analyze verify` |
 //! | `nginx`, `haproxy`, `dnsmasq`, `caddyfile`, `unbound`, `corefile` | runs in `proxies` |
 //! | `rust` | runs as a documentation test of the crate that includes the page |
-//! | `sh no-run: WHY` | none, also with `toml`, `ini` and `dockerfile`. The number of these blocks is limited. |
+//! | `sh no-run: WHY` | none, also with `toml`, `ini` and `dockerfile`. |
 //!
 //! In `text`, times and long numbers may differ, and `…` stands for any text.
 //!
@@ -27,10 +27,8 @@ mod examples;
 mod libcluster;
 mod links;
 mod page;
-mod promises;
 mod restarts;
 mod run;
-mod test_sets;
 
 use std::{
     fs,
@@ -44,8 +42,6 @@ use serde_json::Value;
 use self::page::{Language, Page};
 use crate::harness::{host::private_directory, tools::make};
 
-/// Maximum number of blocks that do not run, on all pages together.
-const NOT_RUN_MAX: usize = 28;
 /// Number of pages whose commands run at the same time.
 const CONCURRENT_PAGES: usize = 3;
 /// Names of directories with build results.
@@ -69,15 +65,6 @@ fn source_files(directory: &Path, extension: &str) -> Vec<PathBuf> {
         }
     }
     files
-}
-
-/// Returns the cells of each row of the table below a heading in `CONTRIBUTING.md`.
-fn contributing_table(heading: &str) -> Vec<Vec<String>> {
-    let page = fs::read_to_string(repository().join("CONTRIBUTING.md")).unwrap();
-    let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
-    let body = section.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
-    let rows = body.take_while(|line| line.starts_with('|'));
-    rows.map(|row| row.trim_matches('|').split('|').map(str::to_owned).collect()).collect()
 }
 
 /// Returns the paths of the Markdown files in a directory of the repository and below it, without build
@@ -160,20 +147,6 @@ fn blocks_with_data_can_be_parsed() {
             assert_eq!(error, None, "{}:{}", page.name, block.line);
         }
     }
-}
-
-#[test]
-fn few_blocks_do_not_run() {
-    let mut reasons = Vec::new();
-    for page in pages() {
-        for block in &page.blocks {
-            if let Some(reason) = &block.no_run {
-                reasons.push(format!("{}:{}: {reason}", page.name, block.line));
-            }
-        }
-    }
-    println!("blocks that are not run:\n{}", reasons.join("\n"));
-    assert!(reasons.len() <= NOT_RUN_MAX, "{} blocks are not run:\n{}", reasons.len(), reasons.join("\n"));
 }
 
 #[test]

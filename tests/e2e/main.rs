@@ -1,8 +1,8 @@
 //! End-to-end tests. They run the `cluster-host` program with real plugin files, sockets, network namespaces
 //! and Erlang nodes, and use only its command line, its HTTP API and its network protocols.
 //!
-//! A test that is slow, or needs a tool or a permission, is ignored, and its name says which target runs it. See
-//! "Choose a set for a new test" in CONTRIBUTING.md.
+//! A test that is slow, or needs a tool or a permission, is ignored. `make test-long` runs it, unless its name matches
+//! `CLAIMED` in `scripts/make/tests.mk`.
 #![cfg(test)]
 
 mod api;

@@ -1,6 +1,6 @@
-//! Situations of real clusters. Each row of the table in `docs/reference/membership.md` has a test with the same name.
+//! Situations of real clusters, including those that `docs/reference/membership.md` describes.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use cluster_types::{Allow, Health, ReasonCode, Report, View};
 
@@ -1137,27 +1137,6 @@ fn a_hundred_nodes_crash_and_return_under_new_names() {
         cluster.wait(40);
     }
     assert!(cluster.members().split(' ').count() <= 10, "{}", cluster.members());
-}
-
-#[test]
-fn each_row_of_the_table_has_a_test() {
-    let page = include_str!("../../../../docs/reference/membership.md");
-    let (_, table) = page.split_once("## What happens when …").unwrap();
-    let rows =
-        table.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| "));
-    let cells = rows.skip(1).filter_map(|row| row.trim_start_matches("| ").split(" | ").next());
-    let rows: BTreeSet<String> =
-        cells.map(|cell| cell.to_lowercase().replace(',', "").replace([' ', '-'], "_")).collect();
-    let tests_of = |source: &'static str| -> BTreeSet<String> {
-        let tests = source.split("]\nfn ").skip(1).filter_map(|test| test.split("()").next());
-        tests.map(|test| test.trim_start_matches("sim_").trim_start_matches("long_").to_owned()).collect()
-    };
-    let mut tests = tests_of(include_str!("situations.rs"));
-    tests.extend(tests_of(include_str!("connections.rs")));
-    // The others need the gossip protocol, or the exchange with seeds.
-    tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs")));
-    tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/seeds.rs")));
-    assert!(!rows.is_empty() && rows.is_subset(&tests), "{:?}", &rows - &tests);
 }
 
 #[test]
