@@ -1,4 +1,4 @@
-// Style of the web page's scripts. `make lint-all` checks it.
+// Style of the web page's scripts. `make lint` checks it.
 // This is CommonJS, because only `require` finds the packages below target/, through NODE_PATH.
 const { configs } = require('@eslint/js');
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests that reach `unsafe` code under Valgrind: those of the ABI, and those of the loader. `make memcheck`
-# also runs a daemon under it, in tests/e2e/plugins/memcheck.rs.
+# Runs the tests that reach `unsafe` code under Valgrind: those of the ABI, and those of the loader.
+# `make lab SUITE=memcheck` also runs a daemon under it, in tests/e2e/plugins/memcheck.rs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

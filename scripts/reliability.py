@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Writes the tables and plots of docs/reference/reliability.md from the results of `make sim`, `make fuzz` and `make faults`."""
+"""Writes the tables and plots of docs/reference/reliability.md from the results of the runs in `make reliability`."""
 
 import html
 import json
@@ -19,8 +19,8 @@ def main():
     os.chdir(Path(__file__).resolve().parent.parent)
     sections = {
         "versions": versions(),
-        "faults": faults(read("faults/*.json", "make faults")),
-        "sim": simulations(read("sim/*.json", "make sim")),
+        "faults": faults(read("faults/*.json", "make lab SUITE=faults")),
+        "sim": simulations(read("sim/*.json", "make sim SIZE=large")),
         "fuzz": fuzzing(find("fuzz/*.log", "make fuzz")),
     }
     fill(PAGE, sections)

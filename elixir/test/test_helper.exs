@@ -345,6 +345,6 @@ File.mkdir!(scratch)
 System.put_env("TMPDIR", scratch)
 System.at_exit(fn _ -> File.rm_rf(scratch) end)
 
-# `make test-real` includes the tests that need Gleam, PostgreSQL, Mnesia or SASL, and `make test-long` those that need
-# rebar3. `make test-elixir MIX_TEST_OPTIONS="--only deploys"` runs the long series of deploys.
+# `make lab SUITE=newest-otp` includes the tests that need Gleam, PostgreSQL, Mnesia or SASL, and `make test-long`
+# those that need rebar3. `make lab SUITE=elixir OPTIONS="--only deploys"` runs the long series of deploys.
 ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3, :deploys])

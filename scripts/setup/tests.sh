@@ -2,7 +2,7 @@
 # Provides the packages that a set of tests needs:
 #
 #     scripts/setup/tests.sh                     for `make test`: unpacks missing tools below target/, without root
-#     scripts/setup/tests.sh real                for `make test-real`: installs servers of conda-forge below target/
+#     scripts/setup/tests.sh real                for `make lab`: installs servers of conda-forge below target/
 #     scripts/setup/tests.sh SET                 for the other sets, and for `linker`: installs missing packages, with root or sudo
 set -euo pipefail
 cd "$(dirname "$0")/../.."

@@ -1,4 +1,4 @@
-//! `make faults`: each test injects one fault into running daemons, checks the promises of the guide, and
+//! `make lab SUITE=faults`: each test injects one fault into running daemons, checks the promises of the guide, and
 //! measures the effect. Intervals and time-outs have their default values.
 
 mod busy;

@@ -1,6 +1,6 @@
 //! Three nodes built for Windows run under Wine, in one cluster with a Linux daemon.
 //!
-//! `make platforms` builds `tests/portable` for Windows, and prepares Wine's prefix.
+//! `make lab SUITE=platforms` builds `tests/portable` for Windows, and prepares Wine's prefix.
 //!
 //! Under Wine, a frozen node can rarely go unreported, for an unknown reason. So every node logs at debug level, and a
 //! failure keeps those logs.
@@ -22,7 +22,7 @@ const WINDOWS: usize = 1;
 const LINUX: usize = 2;
 
 #[test]
-#[ignore = "make platforms"]
+#[ignore = "make lab SUITE=platforms"]
 fn windows_nodes_find_a_linux_daemon_by_gossip() {
     lab::run(2, |lab| {
         let daemon = start_daemon(lab, "[topologies.default]\nstrategy = 'authenticated_gossip'");
@@ -32,7 +32,7 @@ fn windows_nodes_find_a_linux_daemon_by_gossip() {
 
 /// The nodes aren't told a name server, so they have to ask Windows. Wine takes its answer from `resolv.conf`.
 #[test]
-#[ignore = "make platforms"]
+#[ignore = "make lab SUITE=platforms"]
 fn windows_nodes_find_a_linux_daemon_by_dns() {
     lab::run(2, |lab| {
         let server = lab.address(LINUX);
@@ -142,7 +142,8 @@ struct WindowsNode {
 
 impl WindowsNode {
     fn start(lab: &Lab, name: &str, topology: &Value) -> Self {
-        let program = env::var("WINDOWS_NODE").expect("WINDOWS_NODE isn't set; run `make platforms`");
+        let program =
+            env::var("WINDOWS_NODE").expect("WINDOWS_NODE isn't set; run `make lab SUITE=platforms`");
         let mut command = on_windows_machine(lab);
         command.args(["wine", &program, name, &topology.to_string()]).env("CLUSTER_SECRET", SECRET);
 

@@ -1,4 +1,4 @@
-//! Real processes on loopback, on whichever platform runs the test. `make platforms` has the cluster of
+//! Real processes on loopback, on whichever platform runs the test. `make lab SUITE=platforms` has the cluster of
 //! several.
 #![cfg(test)]
 

@@ -50,7 +50,7 @@ EC2_RESPONSE = b"""<DescribeInstancesResponse><reservationSet><item><instancesSe
 
 
 class Ec2Api(BaseHTTPRequestHandler):
-    """Lists one instance, whatever the request. `make test-real PARTS=ec2` tests the requests."""
+    """Lists one instance, whatever the request. `make lab SUITE=ec2` tests the requests."""
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))

@@ -29,7 +29,7 @@ struct Deployment {
 
 /// 60 SRV records do not fit into a UDP datagram. Eight records look like a selection of Amazon Route 53.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
     let deployment = Deployment::start();
     deployment.cluster.grant(NAMESPACE, &[SLICES]);
@@ -69,7 +69,7 @@ fn real_all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
     let deployment = Deployment::start();
     let (_coredns, server) = deployment.start_coredns();
@@ -140,7 +140,7 @@ fn real_neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
 
 /// libcluster 3.5.0 reads `status.podIP` or the Endpoints. Both have only the primary family.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_dual_stack_pods_have_the_names_of_libcluster() {
     let deployment = Deployment::start();
     let cluster = &deployment.cluster;

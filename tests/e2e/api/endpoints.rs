@@ -131,7 +131,7 @@ fn long_an_instance_without_its_first_network_is_served_at_its_second_address() 
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_generated_client_reads_each_resource() {
     lab::run(3, |lab| {
         let (plugins, directory) = (Plugins::with(&[EPMD]), private_directory());

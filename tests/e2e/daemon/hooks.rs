@@ -238,7 +238,7 @@ fn a_broken_hook_delays_no_other_hook() {
 
 /// Events that a broken hook has not received use no additional memory: the event log keeps only the latest.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_broken_hooks_cost_no_memory() {
     // Now and then the allocator takes another 350 KiB at once, which looks like a leak in a short run.
     let memory = run_with_broken_hooks(300);

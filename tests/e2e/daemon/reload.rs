@@ -457,7 +457,7 @@ fn no_node_goes_down_in_ten_reloads() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_reloads_leave_nothing_behind() {
     let usage = reload_repeatedly(200);
     for (samples, (what, growth_max)) in

@@ -1,4 +1,4 @@
-//! A daemon under Valgrind, with the example strategy in C. `make memcheck` sets Valgrind's options.
+//! A daemon under Valgrind, with the example strategy in C. `make lab SUITE=memcheck` sets Valgrind's options.
 //!
 //! The plugin runs inside the daemon. A plugin process would start from `/proc/self/exe`, which is Valgrind here.
 
@@ -10,7 +10,7 @@ use crate::harness::{
 };
 
 #[test]
-#[ignore = "make memcheck"]
+#[ignore = "make lab SUITE=memcheck"]
 fn reloading_a_plugin_causes_no_memory_error() {
     let plugins = Plugins::with(&[]);
     build(&plugins, &[]);
@@ -33,7 +33,7 @@ fn reloading_a_plugin_causes_no_memory_error() {
 
 /// The control: the plugin hands the daemon a message that it has already freed.
 #[test]
-#[ignore = "make memcheck"]
+#[ignore = "make lab SUITE=memcheck"]
 fn valgrind_notices_when_the_daemon_reads_freed_memory() {
     let status = r#"self->host->status(self->ctx, LIBCLUSTER_RUNNING, libcluster_reason_of("", ""), libcluster_text(""));"#;
     let planted = r#"{

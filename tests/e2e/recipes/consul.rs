@@ -115,7 +115,7 @@ fn start_host(plugins: &Plugins) -> Host {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn each_instance_is_a_member_and_an_outage_changes_none() {
     lab::run(0, |_| {
         let (server, plugins) = (start_server(), Plugins::with(&[BASIC]));
@@ -141,7 +141,7 @@ fn each_instance_is_a_member_and_an_outage_changes_none() {
 
 /// An agent that crashes has a critical check. An agent that stops leaves the catalog with its instances.
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn a_restart_of_an_agent_removes_no_node() {
     lab::run(0, |_| {
         let (_server, plugins, directory) = (start_server(), Plugins::with(&[BASIC]), private_directory());
@@ -204,7 +204,7 @@ impl Shop {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn a_rollout_and_a_crash_of_an_agent_make_no_instance_down() {
     lab::run(0, |_| {
         let (_server, plugins, directory) = (start_server(), Plugins::with(&[BASIC]), private_directory());

@@ -130,7 +130,7 @@ fn finish_starts(outside: &Host, started: &mut Vec<String>) {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn the_instances_of_a_job_form_a_cluster_and_a_rollout_makes_none_down() {
     lab::run(0, |_| {
         let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());

@@ -53,7 +53,7 @@ impl Site<'_> {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn a_rollout_and_the_outages_are_as_printed() {
     lab::run(7, |lab| {
         let config = recipe::blocks("postgres.md", "toml").remove(0);

@@ -249,7 +249,7 @@ fn answers_of_curl(lab: &Lab, directory: &Path, count: usize) -> BTreeSet<String
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn nginx_haproxy_and_curl_follow_three_instances_and_then_sixty_without_losing_a_request() {
     lab::run(5, |lab| {
         let directory = private_directory();
@@ -306,7 +306,7 @@ fn start_listing<'a>(lab: &'a Lab, directory: &Path) -> (Host, impl Fn(usize) + 
 }
 
 #[test]
-#[ignore = "make test-real PARTS=recipes"]
+#[ignore = "make lab SUITE=recipes"]
 fn caddy_unbound_and_coredns_follow_the_endpoints() {
     lab::run(3, |lab| {
         let directory = private_directory();

@@ -1,5 +1,5 @@
-//! Tests that start so many processes that they would distort the times that the others measure. `make faults`
-//! runs them afterwards.
+//! Tests that start so many processes that they would distort the times that the others measure.
+//! `make lab SUITE=faults` runs them afterwards.
 
 mod patroni;
 mod pgbouncer;

@@ -22,7 +22,7 @@ const FROZEN_S: u64 = 6;
 const DOWN: &str = "`node_down` at the other nodes";
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn packet_loss_changes_no_member() {
     run(3, |lab| {
         let hosts = start(lab, &[]);
@@ -46,7 +46,7 @@ fn packet_loss_changes_no_member() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_partition_removes_no_member() {
     run(3, |lab| {
         let hosts = start(lab, &[]);
@@ -68,7 +68,7 @@ fn a_partition_removes_no_member() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_frozen_daemon_reports_no_living_member_as_down() {
     run(3, |lab| {
         let hosts = start(lab, &[]);
@@ -91,7 +91,7 @@ fn a_frozen_daemon_reports_no_living_member_as_down() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_killed_daemon_returns_with_its_members_in_a_new_epoch() {
     run(3, |lab| {
         let mut hosts = start(lab, &[]);
@@ -118,13 +118,13 @@ fn a_killed_daemon_returns_with_its_members_in_a_new_epoch() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_clock_that_jumps_forward_changes_no_member() {
     run(3, |lab| check_clock_jump(lab, "+1h", "forward"));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_clock_that_jumps_back_changes_no_member() {
     run(3, |lab| check_clock_jump(lab, "-1h", "back"));
 }
@@ -143,7 +143,10 @@ fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
         "FAKETIME_DONT_FAKE_MONOTONIC=1",
     ];
     let hosts = start(lab, &faketime);
-    assert!(!hosts[2].log().contains("LD_PRELOAD"), "libfaketime is missing; `make faults` installs it");
+    assert!(
+        !hosts[2].log().contains("LD_PRELOAD"),
+        "libfaketime is missing; `make lab SUITE=faults` installs it"
+    );
     write_file(clock, offset);
     sustain(now(), TIMEOUT_S + 2 * INTERVAL_S);
     write_file(clock, "+0");

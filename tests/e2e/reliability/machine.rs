@@ -36,7 +36,7 @@ struct Machine {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn state_is_saved_again_after_a_full_disk() {
     run(0, |_| {
         let machine = Machine::start("");
@@ -51,7 +51,7 @@ fn state_is_saved_again_after_a_full_disk() {
 /// Linux does not remount a disk whose files are open for writing. So a read-only mount covers the disk, and
 /// the first error occurs when the daemon replaces its journal.
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn state_is_saved_again_after_a_read_only_disk() {
     run(0, |_| {
         let machine = Machine::start("");
@@ -99,7 +99,7 @@ fn check_disk<'a>(
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn exhausted_descriptors_remove_no_member() {
     run(0, |_| {
         let mut machine = Machine::start("");
@@ -130,7 +130,7 @@ fn exhausted_descriptors_remove_no_member() {
 /// With the default options, a strategy is restarted indefinitely. So there are more kills than
 /// `max_restarts`.
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_killed_plugin_process_is_always_restarted() {
     run(0, |_| {
         let mut machine = Machine::start("opts = { isolation = \"process\" }");
@@ -155,7 +155,7 @@ fn a_killed_plugin_process_is_always_restarted() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_client_whose_cursor_is_overrun_receives_one_resync() {
     run(0, |_| {
         let mut machine = Machine::start("");

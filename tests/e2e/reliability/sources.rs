@@ -29,7 +29,7 @@ const LOST: &str = "no member; a new node was found only after the fault";
 const DNS_ROUND_S: u64 = 5 + 3 * 2;
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn slow_dns_changes_no_member() {
     run(0, |_| {
         let knot = Knot::start(&[("example.", "app 1 A 127.0.0.1\napp 1 A 127.0.0.2")]);
@@ -67,7 +67,7 @@ fn slow_dns_changes_no_member() {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn a_failing_api_server_changes_no_member() {
     run(0, |_| {
         let site = Site::new();

@@ -70,7 +70,7 @@ impl Store for Etcd {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_follows_the_rules_for_registries() {
     let etcd = Etcd::start();
     cluster_sdk::testing::check_registry::<plugin_etcd::Etcd>(serde_json::json!({ "url": etcd.url }))
@@ -79,7 +79,7 @@ fn real_follows_the_rules_for_registries() {
 
 /// Without the watch, the observer would read the list about every 3 s, and need 15 s for five changes.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_the_watch_reports_changes_immediately() {
     let (etcd, plugins) = (Etcd::start(), Plugins::with(&[ETCD]));
     let observer = start_observer(&plugins, &etcd.config());
@@ -100,7 +100,7 @@ fn real_the_watch_reports_changes_immediately() {
 
 /// A renewal changes no key. Invalid keys and other clusters do not change the list.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_key_stays_unchanged_until_its_node_is_killed() {
     let (etcd, plugins) = (Etcd::start(), Plugins::with(&[ETCD]));
     etcd.run(&["put", "/nodes/default/text@h", "no JSON"]);
@@ -116,7 +116,7 @@ fn real_a_key_stays_unchanged_until_its_node_is_killed() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_restart_of_etcd_changes_no_member() {
     let mut etcd = Etcd::start();
     let cluster = Cluster::start(&Plugins::with(&[ETCD]), &etcd.config(), 3);
@@ -124,14 +124,14 @@ fn real_a_restart_of_etcd_changes_no_member() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_the_later_process_with_a_name_keeps_the_key() {
     let etcd = Etcd::start();
     two_processes_with_one_name(&etcd.config(), ETCD);
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_full_etcd_is_an_outage_and_not_an_empty_cluster() {
     let (etcd, plugins) = (Etcd::start(), Plugins::with(&[ETCD]));
     let value = "x".repeat(100_000);

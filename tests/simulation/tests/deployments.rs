@@ -53,13 +53,13 @@ fn expect_report(
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_each_daemon_that_lists_a_node_reports_its_changes_in_the_times_of_equal_lists() {
     check_changes(1, 3);
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_each_daemon_that_lists_a_node_reports_its_changes_throughout_a_deployment() {
     check_changes(5, NODES);
 }
@@ -160,7 +160,7 @@ fn the_result_of_a_frozen_or_stopped_daemon_follows_its_machine() {
 
 /// Serf needs 16 s and 350 packets for each node. The goals are a fifth of that time, and three times the packets.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_loss_of_a_zone_is_reported_soon_and_cheaply() {
     for seed in 0..10 {
         let mut cluster = Detectors::new(seed, 100);
@@ -188,7 +188,7 @@ fn seeded() -> Options {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_flapping_member_that_dies_during_its_delay_is_never_up() {
     for (lifetime, is_up) in [(ms(9_400), false), (ms(12_000), true)] {
         let mut cluster = Cluster::new(1, 4, listed());
@@ -220,7 +220,7 @@ fn a_link_that_is_broken_from_the_start_costs_few_datagrams() {
 
 /// Both sides have the same number of members, and a heartbeat of each node follows only after 100 s.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_nodes_that_join_during_a_partition_are_found_soon_after_it() {
     let multicast = Options { seeds: Vec::new(), ..seeded() };
     for options in [Options { detects: true, ..Options::default() }, multicast, seeded()] {
@@ -312,14 +312,14 @@ fn cost_of_a_restart(size: usize) -> f64 {
 
 /// A restart costs Serf about 32 packets for each node.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_restart_with_seeds_costs_each_node_few_datagrams() {
     let cost = cost_of_a_restart(50);
     assert!(cost <= 32.0, "{cost}");
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_the_cost_of_a_restart_does_not_grow_with_a_thousand_nodes() {
     let (few, many) = (cost_of_a_restart(100), cost_of_a_restart(1_000));
     println!("a restart costs each node {few:.1} datagrams among 100, and {many:.1} among 1,000");

@@ -54,7 +54,7 @@ fn each_node_sends_four_datagrams_per_second_at_rest() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_loss_of_30_percent_causes_no_false_positive() {
     for mut cluster in clusters(&[2, 3, 10]) {
         cluster.loss = 0.3;
@@ -140,7 +140,7 @@ fn a_saved_member_has_time_to_restart_together_with_its_observer_unless_its_mach
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_frozen_daemons_are_reported_in_time_however_many_they_are() {
     for (frozen, limit) in [(32, ms(8_000)), (48, ms(8_000)), (60, ms(8_000)), (63, GRACE_MAX)] {
         for mut cluster in clusters(&[64]) {
@@ -160,7 +160,7 @@ fn a_last_survivor_reports_all_others() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
     for mut cluster in clusters(&[30]) {
         cluster.cut_off(0..15);
@@ -178,7 +178,7 @@ fn sim_a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
 
 /// With a hundredth of a core, a daemon sends about 500 datagrams per second. A burst may delay its answers by 1 s.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_death_of_many_nodes_causes_no_lasting_burst_of_datagrams() {
     for seed in 0..3 {
         let mut cluster = Detectors::new(seed, 100);
@@ -245,7 +245,7 @@ fn a_daemon_that_restarts_without_udp_waits_for_the_witnesses_of_a_broken_link()
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_lost_alert_and_a_lost_description_are_repaired() {
     for seed in SEEDS {
         let mut cluster = Detectors::new(seed, 50);
@@ -273,7 +273,7 @@ fn sim_a_lost_alert_and_a_lost_description_are_repaired() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_several_lost_alerts_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
     for mut cluster in clusters(&[100]) {
         (0..4).for_each(|node| cluster.set(node, Machine::Off));
@@ -288,7 +288,7 @@ fn sim_several_lost_alerts_are_repaired_in_a_time_that_does_not_grow_with_the_cl
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
     // The broken link needs witnesses. With some phases, the pause begins while an answer is on its way to node 2.
     for (seed, phase) in (0..20).flat_map(|seed| (0..40).map(move |step| (seed, ms(20 * step)))) {
@@ -310,7 +310,7 @@ fn sim_an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_no_node_flaps_if_only_one_witness_reaches_both_sides() {
     for mut cluster in clusters(&[30]) {
         cluster.cut_off(0..15);
@@ -350,7 +350,7 @@ fn a_frozen_node_that_has_answered_again_has_a_new_grace_period() {
 
 /// The alerts of the other side arrive just after the end of the partition.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_short_partition_of_a_slow_network_causes_no_false_positive_within_a_side() {
     for mut cluster in (0..60).map(|seed| Detectors::new(seed, 12)) {
         cluster.delay = (ms(100), ms(200));
@@ -381,7 +381,7 @@ fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few_trips() {
     for mut cluster in clusters(&[2, 10]) {
         (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
@@ -396,7 +396,7 @@ fn sim_round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_node_that_only_sends_is_reported_and_stays_dead() {
     for (seed, size) in SEEDS.flat_map(|seed| [2, 3, 5, 10].map(|size| (seed, size))) {
         let mut cluster = Detectors::new(seed, size);
@@ -431,7 +431,7 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_witness() {
     for mut cluster in clusters(&[3, 5, 40]) {
         cluster.blocked.extend((0..40).map(|node| (node, 1)));
@@ -448,7 +448,7 @@ fn sim_a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_fro
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_that_answered_only_others() {
     for mut cluster in clusters(&[3, 5, 40]) {
         for incarnation in [1, 2] {
@@ -469,7 +469,7 @@ fn sim_the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
     type IsBlocked = fn(usize, usize) -> bool;
     let faults: [IsBlocked; 4] =
@@ -501,7 +501,7 @@ fn sim_nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_pauses_of_three_seconds_at_30_percent_loss_cause_no_false_positive() {
     let mut cluster = Detectors::new(1, 10);
     cluster.loss = 0.3;
@@ -570,7 +570,7 @@ fn five_hundred_listed_nodes_never_answer() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_five_thousand_listed_nodes_never_answer() {
     check_absent_members(5_000);
 }
@@ -595,7 +595,7 @@ fn check_absent_members(count: usize) {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
     let mut cluster = Detectors::new(1, 1_000);
     cluster.delay = (ms(1), ms(4));
@@ -607,7 +607,7 @@ fn sim_large_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reporte
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_time_and_traffic_do_not_grow_with_a_thousand_nodes() {
     for size in [100_u32, 1_000] {
         let mut cluster = Detectors::new(1, size as usize);

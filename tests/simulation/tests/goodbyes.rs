@@ -65,7 +65,7 @@ fn an_entry_that_is_still_in_a_registry_does_not_undo_a_witnessed_goodbye() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_single_witness_is_enough_for_everybody_to_learn_of_a_goodbye_together() {
     for is_down in [false, true] {
         let mut cluster = formed(20, seeded(1));
@@ -224,7 +224,7 @@ fn a_member_that_is_forgotten_at_one_daemon_goes_everywhere() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_no_departure_leaves_a_ghost_at_30_percent_loss() {
     const STAYING: usize = 6;
     let mut cluster = formed(STAYING, seeded(1));

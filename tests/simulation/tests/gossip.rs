@@ -29,13 +29,13 @@ fn nodes_that_start_together_agree_within_a_second() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_cluster_replaces_its_secret_by_two_reloads() {
     replace_secret(5);
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_a_cluster_of_50_replaces_its_secret_by_two_reloads() {
     replace_secret(50);
 }
@@ -86,13 +86,13 @@ fn an_invented_node_causes_few_answers() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_an_invented_node_causes_few_answers_of_500_daemons() {
     check_answers_to_an_invented_node(500);
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_genuine_nodes_join_although_one_machine_invents_names() {
     let mut cluster = Cluster::new(1, 5, Options::default());
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -134,7 +134,7 @@ fn datagrams_per_second(hosts: usize) -> f64 {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
     let (few, many) = (datagrams_per_second(100), datagrams_per_second(1_000));
     println!("{few} datagrams a second with 100 nodes, {many} with 1000");
@@ -143,7 +143,7 @@ fn sim_large_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
 
 /// With 200 nodes, heartbeats are half as frequent, and the time-out is twice as long.
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     let mut cluster = Cluster::new(1, 200, Options::default());
     cluster.run_until(seconds(2), Cluster::agrees);
@@ -205,7 +205,7 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_dead_machine_is_never_up_at_a_node_that_joins_later() {
     let plain = Options { detects: true, ..Options::default() };
     for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(1)] {
@@ -222,7 +222,7 @@ fn sim_a_dead_machine_is_never_up_at_a_node_that_joins_later() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() {
     for end in [Cluster::stop, Cluster::cut_power] {
         let mut cluster = Cluster::new(1, 2, Options { detects: true, ..authenticated("s") });
@@ -269,7 +269,7 @@ fn a_virtual_machine_is_restored_from_a_snapshot() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_laptop_sleeps_for_a_night() {
     for options in [Options::default(), authenticated("s")] {
         let mut cluster = Cluster::new(1, 3, options);
@@ -282,7 +282,7 @@ fn sim_a_laptop_sleeps_for_a_night() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_frozen_daemon_reports_no_living_node_as_down() {
     let mut cluster = Cluster::new(1, 10, authenticated("s"));
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -318,7 +318,7 @@ fn two_nodes_use_one_name() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_network_is_split_for_two_hours() {
     let mut cluster = Cluster::new(1, 6, authenticated("s"));
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -330,7 +330,7 @@ fn sim_the_network_is_split_for_two_hours() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_one_link_is_broken() {
     for (detects, expected) in [(false, 2), (true, 0)] {
         let mut cluster = Cluster::new(1, 6, Options { detects, ..authenticated("s") });
@@ -343,7 +343,7 @@ fn sim_one_link_is_broken() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     let mut cluster = Cluster::new(1, 20, Options { detects: true, ..Options::default() });
     let heartbeats_per_minute = |cluster: &mut Cluster| {
@@ -414,7 +414,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(33);
 
 /// For a moment, the two sides have heartbeats of each other, but no answers to the failure detector.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_node_is_cut_off_immediately_after_its_start() {
     for mut cluster in with_rare_heartbeats() {
         let is_apart = |cluster: &Cluster| {
@@ -442,7 +442,7 @@ fn sim_a_node_is_cut_off_immediately_after_its_start() {
 
 /// Some nodes send a rare heartbeat before they learn that the daemon needs frequent ones.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_that_gets_heartbeats_and_no_answers_has_the_usual_time_out() {
     for mut cluster in with_rare_heartbeats().skip(1) {
         cluster.drops_probes = true;
@@ -459,7 +459,7 @@ fn sim_a_daemon_that_gets_heartbeats_and_no_answers_has_the_usual_time_out() {
 
 /// Only heartbeats show such a daemon which nodes live, so they must be frequent.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_with_one() {
     // A daemon that only answers probes looks like any other to the failure detectors.
     for (name, only_answers, up) in
@@ -483,7 +483,7 @@ fn sim_a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemon
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
     for mut cluster in with_rare_heartbeats() {
         for name in ["new@h", "watcher-1@nohost", "watcher-2@nohost"] {
@@ -499,7 +499,7 @@ fn sim_heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_partition_heals_within_a_second_with_the_failure_detector() {
     for connects in [false, true] {
         let mut cluster = Cluster::new(1, 10, Options { detects: true, connects, ..authenticated("s") });
@@ -512,7 +512,7 @@ fn sim_a_partition_heals_within_a_second_with_the_failure_detector() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_clocks_differ_by_days() {
     let list = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
     [list, Options { detects: true, ..authenticated("s") }, seeded(1)].into_iter().for_each(set_clocks);

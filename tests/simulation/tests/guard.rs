@@ -144,7 +144,7 @@ fn a_paused_process_is_not_closed_after_its_network_has_returned() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_paused_member_delays_the_closing_until_it_continues() {
     for seed in SEEDS {
         let mut cluster = guarded(seed, 5, ms(0));
@@ -179,7 +179,7 @@ fn a_new_connection_is_closed_only_if_the_daemon_has_answered_since() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_node_whose_daemon_has_just_left_prevents_the_closing() {
     for (seed, cut_off) in SEEDS.zip([0..1, 1..2].into_iter().cycle()) {
         let mut cluster = guarded(seed, 4, ms(0));
@@ -331,7 +331,7 @@ fn a_dead_machine_that_is_still_connected_delays_no_dial_of_another_node() {
 /// The first nodes lose their network for a random time, and may be paused. Afterwards, resets arrive at random
 /// times, and all nodes dial. A report about another node must never cross between the two sides.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_no_report_of_a_returning_node_reaches_the_other_side() {
     let mut closed = 0;
     for seed in 0..300 {

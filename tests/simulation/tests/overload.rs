@@ -28,7 +28,7 @@ fn check_after(event: impl Fn(&mut Detectors)) {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_a_slow_daemon_is_not_reported_after_it_joins() {
     check_after(|cluster| {
         cluster.set(SLOW, Machine::Killed);
@@ -40,7 +40,7 @@ fn sim_a_slow_daemon_is_not_reported_after_it_joins() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_a_slow_daemon_is_not_reported_after_a_restart_with_saved_state() {
     check_after(|cluster| {
         cluster.restore(SLOW);
@@ -49,7 +49,7 @@ fn sim_a_slow_daemon_is_not_reported_after_a_restart_with_saved_state() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_a_slow_daemon_is_not_reported_after_a_partition() {
     check_after(|cluster| {
         cluster.cut_off(0..NODES / 2);
@@ -136,7 +136,7 @@ fn check_throttled_partition(seed: u64, size: usize, cut_off: usize, millicores:
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_throttled_cluster_is_whole_soon_after_a_partition_and_reports_nobody_falsely() {
     for seed in 0..5 {
         check_throttled_partition(seed, 80, 26, 6, Duration::from_secs(20));
@@ -146,7 +146,7 @@ fn sim_a_throttled_cluster_is_whole_soon_after_a_partition_and_reports_nobody_fa
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_that_is_far_too_slow_for_its_cluster_catches_up_after_a_pause() {
     for seed in 0..3 {
         let mut cluster = Detectors::new(seed, 200);

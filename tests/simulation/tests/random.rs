@@ -116,7 +116,7 @@ enum MachineFault {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_rules_hold_in_many_clusters() {
     let (nodes, minutes) = (variable("SIM_NODES", 7), variable("SIM_MINUTES", 5));
     let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into());

@@ -20,7 +20,7 @@ fn cost_of_three_deaths(size: u64, machine: Machine) -> u64 {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_dead_members_cost_a_large_cluster_no_more_than_a_small_one() {
     for machine in [Machine::Off, Machine::Killed, Machine::Frozen] {
         let [small, large] = [12, 150].map(|size| cost_of_three_deaths(size, machine));
@@ -31,7 +31,7 @@ fn sim_dead_members_cost_a_large_cluster_no_more_than_a_small_one() {
 
 /// Neither the node nor the others know that they have to look for each other.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_everybody_hears_that_a_node_is_back_from_a_short_outage_or_a_pause() {
     for seed in 0..5 {
         let mut cluster = Detectors::new(seed, 100);
@@ -50,7 +50,7 @@ fn sim_everybody_hears_that_a_node_is_back_from_a_short_outage_or_a_pause() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_partition_of_any_size_heals_within_half_a_second() {
     for side in [1, 2, 5, 15, 24, 50] {
         let mut cluster = Detectors::new(1, 100);

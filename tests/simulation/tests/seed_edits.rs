@@ -48,7 +48,7 @@ fn editing_the_seeds_loses_no_member() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_editing_the_seeds_loses_no_member_in_many_clusters() {
     simulate(ProptestConfig::default().cases.saturating_mul(4));
 }

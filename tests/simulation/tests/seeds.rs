@@ -35,14 +35,14 @@ fn a_cold_start_costs_each_node_few_packets_per_member() {
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim SIZE=large"]
 fn sim_large_a_thousand_nodes_start_through_three_seeds() {
     let packets = cold_start(1_000);
     assert!(packets <= 6 * 1_000, "{packets}");
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_cluster_with_seeds_is_quiet_at_rest() {
     for size in [10, 100] {
         let mut cluster = Cluster::new(1, size, seeded(3));
@@ -55,7 +55,7 @@ fn sim_a_cluster_with_seeds_is_quiet_at_rest() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_nodes_join_from_one_seed_and_stay_together_after_its_end() {
     let mut cluster = Cluster::new(1, 12, seeded(1));
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -78,7 +78,7 @@ fn sim_nodes_join_from_one_seed_and_stay_together_after_its_end() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_node_whose_first_contacts_fail_joins_within_seconds() {
     for milliseconds in 0..15 {
         let mut cluster = Cluster::new(1, 10, seeded(1));
@@ -198,7 +198,7 @@ fn packets_after_losing(count: usize) -> usize {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_search_for_vanished_peers_does_not_grow_with_their_number() {
     let (few, many) = (packets_after_losing(2), packets_after_losing(40));
     assert!(many <= few + few / 10, "{few} packets, and then {many}");
@@ -605,7 +605,7 @@ fn a_watcher_can_be_the_only_seed() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
     let mut cluster = Cluster::new(1, 10, seeded(1));
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -663,7 +663,7 @@ fn the_only_seed_hears_from_the_cluster_after_a_restart_before_it_takes_itself_f
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_the_only_seed_hears_from_a_cluster_of_any_size_after_any_pause() {
     for size in [2, 3, 6, 12, 25, 60] {
         check_seed_restarts(size, (0..12).map(|step| Duration::from_millis(700 * step * step)));

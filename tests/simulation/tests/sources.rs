@@ -97,7 +97,7 @@ fn a_daemon_has_the_right_members_once_its_source_is_right() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_has_the_right_members_after_any_history() {
     // An hour takes as long to simulate as dozens of other histories, so only a few of them have one.
     let endings =

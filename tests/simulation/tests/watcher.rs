@@ -27,7 +27,7 @@ fn own_findings(cluster: &Detectors) -> Vec<(usize, Liveness)> {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_watcher_reports_a_death_as_soon_as_the_members_do_and_then_the_return() {
     let one_ring = [1, 3, 100].into_iter().flat_map(|members| clusters(members, |_, _| true));
     let two_rings = clusters(100, |one, other| one % 2 == other % 2);
@@ -43,7 +43,7 @@ fn sim_a_watcher_reports_a_death_as_soon_as_the_members_do_and_then_the_return()
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_watcher_receives_a_new_description_immediately_also_after_an_hour() {
     let mut cluster = clusters(40, |_, _| true).next().unwrap();
     cluster.run_for(ms(3_600_000));
@@ -81,7 +81,7 @@ fn a_watcher_works_without_udp() {
 }
 
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
     for mut cluster in clusters(100, |_, _| true) {
         cluster.run_for(ms(10_000));
@@ -96,7 +96,7 @@ fn sim_a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
 
 /// A list that first shrinks would send all requests of a proxy to its last member.
 #[test]
-#[ignore = "make sim-small"]
+#[ignore = "make sim"]
 fn sim_a_daemon_that_is_cut_off_loses_all_members_at_the_same_time() {
     let members = (0..3).map(|seed| Detectors::new(seed, 61));
     for mut cluster in clusters(60, |_, _| true).chain(members) {

@@ -31,7 +31,7 @@ impl Cloud {
     pub(crate) fn start() -> Self {
         assert_isolated();
         let program = std::env::var_os("MOTO_SERVER")
-            .expect("MOTO_SERVER is not set: run the tests with `make test-real PARTS=ec2`");
+            .expect("MOTO_SERVER is not set: run the tests with `make lab SUITE=ec2`");
         let mut child = Command::new(PathBuf::from(program))
             .args(["-H", "127.0.0.1", "-p", "0"])
             .env("PYTHONUNBUFFERED", "1")

@@ -96,7 +96,7 @@ impl Drop for Daemon {
 
 fn program() -> PathBuf {
     std::env::var_os("CLUSTER_HOST")
-        .expect("CLUSTER_HOST is not set: run the tests with `make test-real PARTS=ec2`")
+        .expect("CLUSTER_HOST is not set: run the tests with `make lab SUITE=ec2`")
         .into()
 }
 

@@ -1,5 +1,5 @@
 //! Tests of the strategies with the server of moto, which simulates AWS, and with simulated sources of
-//! credentials. `tests/isolated.sh` runs them without a network, and `make test-real PARTS=ec2`
+//! credentials. `tests/isolated.sh` runs them without a network, and `make lab SUITE=ec2`
 //! installs what they need.
 
 mod cloud;

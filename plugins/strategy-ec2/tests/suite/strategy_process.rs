@@ -180,6 +180,6 @@ pub(crate) fn assert_isolated() {
     let routes = fs::read_to_string("/proc/self/net/route").unwrap().lines().count();
     assert!(
         routes <= 1,
-        "there are other networks than loopback ({others} devices): run the tests with `make test-real PARTS=ec2`"
+        "there are other networks than loopback ({others} devices): run the tests with `make lab SUITE=ec2`"
     );
 }

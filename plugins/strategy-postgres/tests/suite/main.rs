@@ -424,7 +424,7 @@ fn long_a_query_that_waits_for_a_lock_is_cancelled() {
 
 /// Four times the clients cause four times the load.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_load_grows_with_the_number_of_clients() {
     let load = [50, 200].map(|clients| {
         let server = Postgres::start();

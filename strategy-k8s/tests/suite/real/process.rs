@@ -31,7 +31,7 @@ impl Process {
             .stdout(file.try_clone().unwrap())
             .stderr(file)
             .spawn()
-            .unwrap_or_else(|err| panic!("cannot start {program}: {err}; run `make test-real`"));
+            .unwrap_or_else(|err| panic!("cannot start {program}: {err}; run `make lab SUITE=servers`"));
         Self { child, log }
     }
 

@@ -13,7 +13,7 @@ use crate::{
 /// These are the permissions of libcluster. The Service is selected by its labels or by its name. A note
 /// contains the missing Role.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_uses_endpoints_if_slices_are_forbidden() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[ENDPOINTS]);
@@ -34,7 +34,7 @@ fn real_uses_endpoints_if_slices_are_forbidden() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_polls_if_watching_is_forbidden() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[Permissions::new("discovery.k8s.io", "endpointslices", &["list"])]);
@@ -52,7 +52,7 @@ fn real_polls_if_watching_is_forbidden() {
 
 /// The suggested manifest is applied as it is printed.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_the_suggested_role_is_sufficient() {
     let cluster = Cluster::start();
     cluster.apply(ready(&["10.0.0.1"]));
@@ -75,7 +75,7 @@ fn real_the_suggested_role_is_sufficient() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_uses_a_corrected_token() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -90,7 +90,7 @@ fn real_uses_a_corrected_token() {
 
 /// White space around the token is ignored.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_uses_a_rotated_token() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);

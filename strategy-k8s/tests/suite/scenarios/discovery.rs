@@ -12,7 +12,7 @@ use crate::{
 
 /// The list is one complete report, with the attributes of each pod.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_reports_a_complete_list() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -32,7 +32,7 @@ fn real_reports_a_complete_list() {
 /// A new pod is reported as a change. Pods that disappear without terminating first are left out of a
 /// complete view.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_reports_new_and_removed_pods() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -52,7 +52,7 @@ fn real_reports_new_and_removed_pods() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -71,7 +71,7 @@ fn real_a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
 
 /// A pod is found from when it has an address, ready or not, until it has ended.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_finds_pods_without_a_service() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[PODS]);
@@ -97,7 +97,7 @@ fn real_finds_pods_without_a_service() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_removes_an_object_that_no_longer_matches() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -116,7 +116,7 @@ fn real_removes_an_object_that_no_longer_matches() {
 
 /// The pod is removed together with the last Service.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_pod_of_two_services_is_one_node() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -138,7 +138,7 @@ fn real_a_pod_of_two_services_is_one_node() {
 
 /// Pods with only IPv6 are found too.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_prefers_the_configured_ip_family() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -162,7 +162,7 @@ fn real_prefers_the_configured_ip_family() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_joins_all_pages_into_one_report() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -176,7 +176,7 @@ fn real_joins_all_pages_into_one_report() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_merges_several_namespaces() {
     let cluster = Cluster::start();
     cluster.create_namespace("other");
@@ -203,7 +203,7 @@ fn real_merges_several_namespaces() {
 
 /// The server returns an empty list for a namespace that does not exist.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_explains_an_empty_namespace() {
     let cluster = Cluster::start();
     cluster.grant_everywhere(&[SLICES]);
@@ -213,7 +213,7 @@ fn real_explains_an_empty_namespace() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_reports_an_invalid_selector() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, NAMESPACE, PODS, TOKEN};
 
 /// The test has only loopback, which the API server accepts for a pod, but not for a Service's endpoint.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_a_rust_program_forms_a_cluster_with_the_strategy_that_its_config_file_names() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[PODS]);

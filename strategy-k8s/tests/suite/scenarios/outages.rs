@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_detects_a_server_that_does_not_respond() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
@@ -29,7 +29,7 @@ fn real_detects_a_server_that_does_not_respond() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_lists_again_if_the_watch_cannot_continue() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);

@@ -11,7 +11,7 @@ fn long_replacing_four_nodes_one_by_one_disconnects_no_other() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_replacing_twelve_nodes_one_by_one_disconnects_no_other() {
     replace_all(12);
 }

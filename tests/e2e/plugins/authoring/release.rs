@@ -34,7 +34,7 @@ fn edit(file: &Path, old: &str, new: &str) {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=plugin-release"]
+#[ignore = "make lab SUITE=plugin-release"]
 fn a_plugin_is_downloaded_upgraded_and_rolled_back_without_losing_a_member() {
     let directory = private_directory();
     run(directory.path(), "cluster-host", &["plugins", "new", "desks"]);

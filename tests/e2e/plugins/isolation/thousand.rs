@@ -39,7 +39,7 @@ const RISE_KIB_MAX: u64 = 4 * 1024;
 /// A thousand faults of sixteen kinds leave no process, no descriptor and no memory behind. Each topology is
 /// restarted as often as its limit allows, and other topologies are not affected.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_a_thousand_faults_leave_nothing_behind() {
     let alone = start(&broken("one", "error", "", "restart = \"temporary\""));
     alone.wait_for("the topology to stop", || (alone.topology("one")["health"] == "stopped").then_some(()));

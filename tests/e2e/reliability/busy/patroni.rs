@@ -53,7 +53,7 @@ struct Answers {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn dns_never_has_two_primaries() {
     lab::run(3, |lab| {
         need("etcd", "etcd-server");

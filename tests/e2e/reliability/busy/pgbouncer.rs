@@ -26,7 +26,7 @@ const CLIENT: usize = 3;
 const CLIENT_INTERVAL: Duration = Duration::from_millis(200);
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn the_pool_follows_a_switchover_and_the_death_of_the_primary() {
     lab::run(3, |lab| {
         need("pgbouncer", "pgbouncer");

@@ -56,37 +56,37 @@ struct Experiment<'a> {
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn one_daemon_comes_back_the_same_after_a_stop() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::OneDaemon, Stop::Clean));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn one_daemon_comes_back_the_same_after_a_crash() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::OneDaemon, Stop::Abrupt));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn all_daemons_come_back_the_same_after_a_stop() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::AllDaemons, Stop::Clean));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn all_daemons_come_back_the_same_after_a_crash() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::AllDaemons, Stop::Abrupt));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn all_machines_come_back_the_same_after_a_shutdown() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::AllMachines, Stop::Clean));
 }
 
 #[test]
-#[ignore = "make faults"]
+#[ignore = "make lab SUITE=faults"]
 fn all_machines_come_back_the_same_after_a_power_loss() {
     lab::run(2 * MACHINES, |lab| check(lab, Scope::AllMachines, Stop::Abrupt));
 }

@@ -30,7 +30,7 @@ fn check_with_loss(lab: &Lab, options: &str, heartbeats: u64) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_fifty_machines_tolerate_packet_loss() {
     run(50, |lab| check_with_loss(lab, "heartbeat_interval = \"1s\"\nheartbeat_timeout = \"15s\"", 15));
 }

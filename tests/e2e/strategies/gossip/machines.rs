@@ -50,7 +50,7 @@ fn long_three_machines_detect_joins_and_leaves() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_fifty_machines_detect_joins_and_leaves() {
     run(50, |lab| check_joins_and_leaves(lab, &MANY));
 }

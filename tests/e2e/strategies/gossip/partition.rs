@@ -39,7 +39,7 @@ fn partition_and_heal(lab: &Lab, options: &str) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_fifty_machines_recover_from_a_partition() {
     run(50, |lab| partition_and_heal(lab, "heartbeat_interval = \"2s\"\nheartbeat_timeout = \"15s\""));
 }

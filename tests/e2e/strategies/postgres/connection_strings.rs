@@ -244,7 +244,7 @@ fn long_certificates_of_the_manual_are_judged_as_by_psql() {
 
 /// `psql` uses TLS in all these cases.
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_pg18_an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
     let clients = Clients::new();
     let mut server = clients.start_server();
@@ -281,7 +281,7 @@ fn real_pg18_an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_pg18_each_fallback_to_plain_text_is_shown() {
     let clients = Clients::new();
     let mut server = clients.start_server();
@@ -320,7 +320,7 @@ fn real_pg18_each_fallback_to_plain_text_is_shown() {
 }
 
 #[test]
-#[ignore = "make test-real PARTS=servers"]
+#[ignore = "make lab SUITE=servers"]
 fn real_pg18_the_keywords_of_libpq_18_are_accepted() {
     let clients = Clients::new();
     let table = "

@@ -31,7 +31,7 @@ fn opens_only_the_pinned_content() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make lab SUITE=soak"]
 fn soak_opens_only_the_pinned_content_while_the_file_changes() {
     let fixture = Fixture::new();
     let (registry, _) = pinned_registry(&fixture);
