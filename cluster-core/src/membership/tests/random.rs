@@ -1,5 +1,8 @@
 //! Random scripts. `world` checks the rules of `docs/reference/membership.md` after each step. This module
 //! checks the rules for the end of a script.
+//!
+//! After changing a rule, run many more cases:
+//! `PROPTEST_CASES=50000 cargo test --profile sim -p cluster-core --lib -- --include-ignored random::`.
 
 use std::{fmt, time::Duration};
 
