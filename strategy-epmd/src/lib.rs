@@ -10,14 +10,9 @@
 
 mod builder;
 mod strategies;
-#[cfg(test)]
-#[path = "../../crates/cluster-erlang/src/epmd/testing.rs"]
-mod testing;
 
 pub use builder::{EpmdOptions, ErlangHostsOptions, ErlangOptions, ErlangTlsOptions, LocalEpmdOptions};
 pub use cluster_erlang::{DisconnectLive, Erlang, ErlangConfig};
-#[cfg(test)]
-use cluster_erlang::{EpmdClient, NodeKind};
 pub use strategies::{
     Epmd, EpmdConfig, ErlangHosts, ErlangHostsConfig, IgnoredTimeout, LocalEpmd, LocalEpmdConfig,
 };

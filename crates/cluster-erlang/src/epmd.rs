@@ -9,8 +9,6 @@
 
 mod client;
 pub(crate) mod message;
-#[cfg(test)]
-pub(crate) mod testing;
 
 pub use self::{
     client::{EpmdClient, EpmdError, NodeAddress, default_port},

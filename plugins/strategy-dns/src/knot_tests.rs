@@ -5,7 +5,6 @@ mod failures;
 mod fake_server;
 mod resolv_conf;
 mod schedule;
-mod server;
 mod services;
 mod truncation;
 

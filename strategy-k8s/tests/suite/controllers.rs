@@ -9,11 +9,11 @@ use cluster_sdk::{Completeness, Reason, Report, testing::TestHost};
 use serde_json::{Value, json};
 use strategy_dns::{Dns, KubernetesDns, KubernetesDnsSrv};
 use tempfile::TempDir;
-use test_support::{free_port, wait_for, wait_until};
+use test_support::{Process, free_port, wait_for, wait_until};
 
 use crate::{
     cluster::{Cluster, ENDPOINTS, NAMESPACE, PODS, SLICES, USERS},
-    real::process::Process,
+    real::start_program,
     topology::TestTopology,
 };
 
@@ -33,7 +33,7 @@ struct Deployment {
 fn real_all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
     let deployment = Deployment::start();
     deployment.cluster.grant(NAMESPACE, &[SLICES]);
-    let (_coredns, server) = deployment.start_coredns();
+    let (coredns, server) = deployment.start_coredns();
     let config = |mut options: Value| {
         options["nameservers"] = json!([server]);
         options["polling_interval"] = json!("500ms");
@@ -64,8 +64,7 @@ fn real_all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
         let target = |address: &String| format!("{}.{name}", address.replace(['.', ':'], "-"));
         wait_for_hosts(&by_name, pods.iter().flatten().map(target));
     }
-    let log = fs::read_to_string(deployment.directory.path().join("coredns.log")).unwrap();
-    assert!(log.contains(&format!("SRV IN {name}. tcp")), "no query was repeated over TCP");
+    assert!(coredns.log().contains(&format!("SRV IN {name}. tcp")), "no query was repeated over TCP");
 }
 
 #[test]
@@ -182,7 +181,7 @@ impl Deployment {
             "--kube-api-qps=1000",
         ];
         let controllers =
-            Process::start("kube-controller-manager", &arguments.map(str::to_owned), directory.path());
+            start_program("kube-controller-manager", &arguments.map(str::to_owned), directory.path());
         cluster.apply(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "machine" } }));
         cluster.apply(json!({
             "apiVersion": "v1", "kind": "Service", "metadata": metadata(),
@@ -203,7 +202,7 @@ impl Deployment {
             kubeconfig.display()
         );
         fs::write(self.directory.path().join("Corefile"), config).unwrap();
-        (Process::start("coredns", &[], self.directory.path()), format!("127.0.0.1:{port}"))
+        (start_program("coredns", &[], self.directory.path()), format!("127.0.0.1:{port}"))
     }
 
     /// Sets the number of pods, and makes new pods ready. Returns the IPv6 and the IPv4 address of each pod.

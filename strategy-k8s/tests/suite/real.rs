@@ -3,24 +3,23 @@
 //! There is no controller, so the scenarios create the EndpointSlices and the status of pods themselves.
 
 pub(crate) mod command;
-pub(crate) mod process;
 
 use std::{
     cell::RefCell,
     fs,
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
+    path::Path,
+    process::Command,
     time::Duration,
 };
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::free_port;
+use test_support::{Process, free_port};
 
-use self::{
-    command::{Layout, Ports},
-    process::Process,
-};
+use self::command::{Layout, Ports};
 use crate::{certificates::Certificates, cluster::USERS};
 
 /// Time limit for a response of etcd.
@@ -46,7 +45,7 @@ impl Real {
             ports: Ports { etcd_client: free_port(), etcd_peer: free_port(), api_server: free_port() },
         };
         fs::write(&layout.tokens, command::tokens(&USERS)).unwrap();
-        let etcd = Process::start("etcd", &layout.etcd(), directory.path());
+        let etcd = start_program("etcd", &layout.etcd(), directory.path());
         let api_server = run(&layout);
         Self { layout, api_server: RefCell::new(api_server), _etcd: etcd, _directory: directory }
     }
@@ -68,7 +67,7 @@ impl Real {
 
     /// Kills the API server. Its data stays.
     pub(crate) fn kill(&self) {
-        self.api_server.borrow_mut().kill();
+        self.api_server.borrow().kill();
     }
 
     /// Starts the API server again, with the same port and data.
@@ -79,11 +78,11 @@ impl Real {
 
     /// Pauses the API server: it accepts connections, but does not respond.
     pub(crate) fn pause(&self) {
-        self.api_server.borrow().pause();
+        self.api_server.borrow().signal(Signal::STOP);
     }
 
     pub(crate) fn resume(&self) {
-        self.api_server.borrow().resume();
+        self.api_server.borrow().signal(Signal::CONT);
     }
 
     /// Deletes the history, so that no watch can continue.
@@ -97,7 +96,12 @@ impl Real {
 }
 
 fn run(layout: &Layout) -> Process {
-    Process::start("kube-apiserver", &layout.api_server(), &layout.directory)
+    start_program("kube-apiserver", &layout.api_server(), &layout.directory)
+}
+
+/// Starts a program in a directory. The suite `servers` of `make lab` puts it on the `PATH`.
+pub(crate) fn start_program(program: &str, arguments: &[String], directory: &Path) -> Process {
+    Process::start(Command::new(program).args(arguments).current_dir(directory))
 }
 
 /// Sends JSON over plain HTTP, and returns the JSON of the response.

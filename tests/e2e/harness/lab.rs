@@ -25,6 +25,7 @@ use std::{
 };
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use test_support::{need, tool_path};
 
 use crate::harness::host::{GOSSIP, Host, Launch, Plugins};
 
@@ -84,11 +85,7 @@ fn namespaces() -> &'static [&'static str] {
     for (tool, package) in
         [("unshare", "util-linux"), ("nsenter", "util-linux"), ("ip", "iproute2"), ("nft", "nftables")]
     {
-        let found = Command::new("sh")
-            .args(["-c", "command -v \"$0\" >/dev/null", tool])
-            .env("PATH", path())
-            .status();
-        assert!(found.is_ok_and(|found| found.success()), "{tool} is missing (package {package}); {SETUP}");
+        need(tool, package);
     }
     let candidates: [&[&str]; 2] =
         [&["--user", "--map-root-user", "--net", "--mount"], &["--net", "--mount"]];
@@ -106,12 +103,6 @@ fn namespaces() -> &'static [&'static str] {
          (sysctl kernel.unprivileged_userns_clone=1, on Ubuntu kernel.apparmor_restrict_unprivileged_userns=0), in a \
          container with --privileged"
     );
-}
-
-/// Returns the search path with the directories of administration tools, which are often missing in the PATH
-/// of users.
-fn path() -> String {
-    format!("{}:/usr/sbin:/sbin", env::var("PATH").unwrap_or_default())
 }
 
 impl Lab {
@@ -244,7 +235,7 @@ pub(crate) fn tool(program: &str, arguments: &[&str], input: &str) -> String {
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .env("PATH", path())
+        .env("PATH", tool_path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

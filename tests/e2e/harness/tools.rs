@@ -2,16 +2,9 @@
 
 use std::{path::Path, process::Command};
 
-use crate::harness::host::{GOSSIP, built, outcome};
+pub(crate) use test_support::need;
 
-/// Checks that a program is installed. Otherwise, fails with the name of its package.
-pub(crate) fn need(program: &str, package: &str) {
-    let found = Command::new("sh").args(["-c", "command -v \"$0\" >/dev/null", program]).status();
-    assert!(
-        found.is_ok_and(|found| found.success()),
-        "{program} is missing (package {package}); install it with `make setup-tests`"
-    );
-}
+use crate::harness::host::{GOSSIP, built, outcome};
 
 /// Runs `make` with the program and the plugins of this test run, in place of a release build.
 pub(crate) fn make(arguments: &[&str]) {

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use cluster_sdk::{Completeness, LocalNode, serde_json::json};
+use test_support::knot::Knot;
 
 use super::{
     Topology,
     fake_server::{FakeServer, add_address},
-    server::Knot,
 };
 use crate::{Dns, KubernetesDns, KubernetesDnsSrv};
 

@@ -1,9 +1,9 @@
 //! Tests of the number of queries.
 
 use cluster_sdk::serde_json::{Value, json};
-use test_support::wait_until;
+use test_support::{knot::Knot, wait_until};
 
-use super::{Topology, server::Knot};
+use super::Topology;
 use crate::Dns;
 
 fn options(basename: &str, max_ttl: &str) -> Value {

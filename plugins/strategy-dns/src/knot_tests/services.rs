@@ -1,8 +1,9 @@
 //! Tests of nodes from SRV records.
 
 use cluster_sdk::serde_json::json;
+use test_support::knot::Knot;
 
-use super::{Topology, server::Knot};
+use super::Topology;
 use crate::{Dns, KubernetesDnsSrv};
 
 const ZONE: &str = "cluster.local.";

@@ -1,11 +1,11 @@
 //! Tests of responses that do not fit into a UDP datagram.
 
 use cluster_sdk::serde_json::json;
+use test_support::knot::Knot;
 
 use super::{
     Topology,
     fake_server::{FakeServer, add_address},
-    server::Knot,
 };
 use crate::Dns;
 

@@ -2,9 +2,6 @@
 //! repository.
 #![cfg(test)]
 
-#[expect(dead_code, reason = "the end-to-end tests use more of it")]
-mod server;
-
 use std::{path::Path, time::Duration};
 
 use cluster_sdk::{
@@ -13,9 +10,12 @@ use cluster_sdk::{
     testing::{TestHost, TestOptions},
 };
 use strategy_postgres::Postgres as Strategy;
-use test_support::{Process, now, server::Authority, tied, wait_until};
-
-use self::server::{PgBouncer, Postgres};
+use test_support::{
+    Process, now,
+    postgres::{PgBouncer, Postgres},
+    server::Authority,
+    tied, wait_until,
+};
 
 /// An interval that is longer than any test, so that only notifications cause lists.
 const NEVER: &str = "60s";

@@ -2,9 +2,9 @@ use std::{collections::BTreeSet, fs};
 
 use cluster_sdk::{Completeness, Reason, Report, config, serde_json::json, testing::TestHost};
 use tempfile::TempDir;
+use test_support::epmd::Epmd;
 
 use super::*;
-use crate::{NodeKind, testing::RealEpmd};
 
 fn names(view: &View) -> Vec<String> {
     view.nodes.iter().map(|node| node.to_name().unwrap().to_string()).collect()
@@ -18,9 +18,8 @@ fn is_complete(report: &Report, wanted: &[&str]) -> bool {
 #[test]
 #[ignore = "needs erlang"]
 fn long_each_of_200_hosts_is_a_part_and_a_silent_one_is_never_taken_for_empty() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let epmd = RealEpmd::start();
-    let _registered = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
+    let epmd = Epmd::start();
+    let _registered = epmd.register("a");
     let directory = TempDir::new().unwrap();
     let file = directory.path().join(".hosts.erlang");
     // These all mean 127.0.0.1, on which epmd listens: glibc reads a part that begins with 0x as hexadecimal.
@@ -29,7 +28,7 @@ fn long_each_of_200_hosts_is_a_part_and_a_silent_one_is_never_taken_for_empty() 
     let lines = String::from_iter(hosts.iter().map(|host| format!("'{host}'.\n")));
     fs::write(&file, lines + "'127.0.0.2'.\n'null'.\n").unwrap();
 
-    let config = json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port });
+    let config = json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port() });
     let host = TestHost::discover::<ErlangHosts>(config).unwrap();
     let status = host.wait_for_status(|status| status.counters.get("rounds") > Some(&13)).unwrap();
     let reason = status.reason.unwrap().to_string();
@@ -55,17 +54,13 @@ fn long_each_of_200_hosts_is_a_part_and_a_silent_one_is_never_taken_for_empty() 
 #[test]
 #[ignore = "needs erlang"]
 fn long_reads_the_file_again_in_each_round() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let epmd = RealEpmd::start();
-    let mut registered = Vec::new();
-    for (alive, kind) in [("a", NodeKind::Visible), ("unseen", NodeKind::Hidden)] {
-        registered.push(runtime.block_on(epmd.register(alive, kind)).unwrap());
-    }
+    let epmd = Epmd::start();
+    let _registered = [epmd.register("a"), epmd.register_hidden("unseen")];
     let directory = TempDir::new().unwrap();
     let file = directory.path().join(".hosts.erlang");
     let shown = file.display();
     let config =
-        json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port, "timeout": "infinity" });
+        json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port(), "timeout": "infinity" });
     let host = TestHost::discover::<ErlangHosts>(config).unwrap();
     let degraded = |wanted: &str| {
         host.wait_for_status(|status| status.reason.as_ref().map(Reason::message) == Some(wanted)).unwrap();
@@ -85,7 +80,7 @@ fn long_reads_the_file_again_in_each_round() {
     host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1"])).unwrap();
 
     epmd.kill();
-    degraded(&format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port));
+    degraded(&format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port()));
     host.wait_for_report(
         |report| matches!(report, Report::Reset(it) if it.completeness == Completeness::Partial),
     )

@@ -2,12 +2,10 @@ use cluster_sdk::{
     Completeness, Reason, Report, config,
     serde_json::{Value, json},
     testing::{TestHost, TestOptions},
-    tokio::runtime::Runtime,
 };
-use test_support::free_port;
+use test_support::{epmd::Epmd, free_port};
 
 use super::*;
-use crate::{NodeKind, testing::RealEpmd};
 
 /// Returns the names in a complete report.
 #[track_caller]
@@ -17,35 +15,30 @@ fn names(report: &Report) -> Vec<String> {
     view.nodes.iter().map(|node| node.to_name().unwrap().to_string()).collect()
 }
 
-fn runtime() -> Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
-}
-
 /// Hidden nodes and shells are ignored. While epmd does not run, nothing is reported, and the topology shows
 /// the reason.
 #[test]
 #[ignore = "needs erlang"]
 fn long_follows_the_nodes_at_epmd() {
-    let runtime = runtime();
-    let epmd = RealEpmd::start();
-    let a = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
-    let _hidden = runtime.block_on(epmd.register("host", NodeKind::Hidden)).unwrap();
-    let _shell = runtime.block_on(epmd.register("rem-1a2b-a", NodeKind::Visible)).unwrap();
-    let config = json!({ "polling_interval": 100, "epmd_port": epmd.port });
+    let mut epmd = Epmd::start();
+    let a = epmd.register("a");
+    let _hidden = epmd.register_hidden("host");
+    let _shell = epmd.register("rem-1a2b-a");
+    let config = json!({ "polling_interval": 100, "epmd_port": epmd.port() });
     let host = TestHost::discover::<LocalEpmd>(config).unwrap();
     assert_eq!(names(&host.next_report().unwrap()), ["a@127.0.0.1"]);
 
-    let _b = runtime.block_on(epmd.register("b", NodeKind::Visible)).unwrap();
+    let _b = epmd.register("b");
     host.wait_for_report(|report| names(report) == ["a@127.0.0.1", "b@127.0.0.1"]).unwrap();
     drop(a);
     host.wait_for_report(|report| names(report) == ["b@127.0.0.1"]).unwrap();
 
     epmd.kill();
-    let reason = format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port);
+    let reason = format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port());
     host.wait_for_status(|status| status.reason.as_ref().map(Reason::message) == Some(&*reason)).unwrap();
     assert!(host.reports().iter().all(|report| names(report) == ["b@127.0.0.1"]));
-    let epmd = RealEpmd::start_at(epmd.port);
-    let _b = runtime.block_on(epmd.register("b", NodeKind::Visible)).unwrap();
+    epmd.restart();
+    let _b = epmd.register("b");
     host.wait_for_status(|status| status.reason.is_none()).unwrap();
     host.wait_for_report(|report| names(report) == ["b@127.0.0.1"]).unwrap();
 }
@@ -53,11 +46,10 @@ fn long_follows_the_nodes_at_epmd() {
 #[test]
 #[ignore = "needs erlang"]
 fn long_uses_the_configured_host() {
-    let runtime = runtime();
-    let epmd = RealEpmd::start();
-    let _a = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
+    let epmd = Epmd::start();
+    let _a = epmd.register("a");
     let setting = TestOptions::default().with_local(LocalNode::default());
-    let host = setting.discover::<LocalEpmd>(json!({ "epmd_port": epmd.port, "host": "db1" })).unwrap();
+    let host = setting.discover::<LocalEpmd>(json!({ "epmd_port": epmd.port(), "host": "db1" })).unwrap();
     assert_eq!(names(&host.next_report().unwrap()), ["a@db1"]);
 }
 

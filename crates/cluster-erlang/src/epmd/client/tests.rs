@@ -1,35 +1,38 @@
 use std::{net::Ipv4Addr, time::Duration};
 
-use test_support::free_port;
+use test_support::{
+    DEADLINE,
+    epmd::{Epmd, REGISTERED_PORT},
+    free_port,
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
 };
 
 use super::*;
-use crate::epmd::testing::{REGISTERED_PORT, RealEpmd, TIMEOUT};
 
 /// This test uses a real epmd.
 #[tokio::test]
 #[ignore = "needs erlang"]
 async fn long_finds_registered_nodes() {
-    let epmd = RealEpmd::start();
-    assert_eq!(epmd.client().alive_names(TIMEOUT).await.unwrap(), [""; 0]);
-    let visible = epmd.register("app", NodeKind::Visible).await.unwrap();
-    let hidden = epmd.register("ünseen", NodeKind::Hidden).await.unwrap();
+    let epmd = Epmd::start();
+    assert_eq!(EpmdClient::local(epmd.port()).alive_names(DEADLINE).await.unwrap(), [""; 0]);
+    let visible = epmd.register("app");
+    let hidden = epmd.register_hidden("ünseen");
     for (alive, kind) in [("app", NodeKind::Visible), ("ünseen", NodeKind::Hidden)] {
-        let found = epmd.client().lookup(alive, TIMEOUT).await.unwrap();
+        let found = EpmdClient::local(epmd.port()).lookup(alive, DEADLINE).await.unwrap();
         let address = Ipv4Addr::LOCALHOST.into();
         assert_eq!(found, NodeAddress { address, port: REGISTERED_PORT, kind });
     }
-    let (mut names, _) = epmd.client().names_and_address(TIMEOUT).await.unwrap();
+    let (mut names, _) = EpmdClient::local(epmd.port()).names_and_address(DEADLINE).await.unwrap();
     names.sort_by(|a, b| a.alive.cmp(&b.alive));
     assert_eq!(
         names.iter().map(|name| (&*name.alive, name.port)).collect::<Vec<_>>(),
         [("app", REGISTERED_PORT), ("ünseen", REGISTERED_PORT)]
     );
     drop(hidden);
-    while epmd.client().lookup("ünseen", TIMEOUT).await.is_ok() {
+    while EpmdClient::local(epmd.port()).lookup("ünseen", DEADLINE).await.is_ok() {
         tokio::task::yield_now().await;
     }
     drop(visible);
@@ -38,27 +41,27 @@ async fn long_finds_registered_nodes() {
 #[tokio::test]
 #[ignore = "needs erlang"]
 async fn long_errors_name_the_node_and_the_address() {
-    let epmd = RealEpmd::start();
-    let at = format!("127.0.0.1:{}", epmd.port);
-    let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
-    let absent = epmd.client().lookup("ap", TIMEOUT).await.unwrap_err();
+    let epmd = Epmd::start();
+    let at = format!("127.0.0.1:{}", epmd.port());
+    let _app = epmd.register("app");
+    let absent = EpmdClient::local(epmd.port()).lookup("ap", DEADLINE).await.unwrap_err();
     assert_eq!(absent.to_string(), format!("ap is not registered at epmd on {at}"));
     let long = "a".repeat(2000);
-    let too_long = epmd.client().lookup(&long, TIMEOUT).await.unwrap_err();
+    let too_long = EpmdClient::local(epmd.port()).lookup(&long, DEADLINE).await.unwrap_err();
     assert!(matches!(too_long, EpmdError::BadName { .. }), "{too_long}");
 
     let unused = EpmdClient::local(free_port());
-    let down = unused.alive_names(TIMEOUT).await.unwrap_err();
+    let down = unused.alive_names(DEADLINE).await.unwrap_err();
     assert_eq!(down.to_string(), format!("cannot connect to epmd on {}: connection refused", unused.at()));
     let v6 = EpmdClient { host: "::1".to_owned(), port: unused.port };
-    let down = v6.alive_names(TIMEOUT).await.unwrap_err();
+    let down = v6.alive_names(DEADLINE).await.unwrap_err();
     assert!(
         down.to_string().starts_with(&format!("cannot connect to epmd on [::1]:{}: ", v6.port)),
         "{down}"
     );
     // This name has an empty label, so no name server is queried.
     let nowhere = EpmdClient { host: "no..name".to_owned(), port: 4369 };
-    let unresolvable = nowhere.lookup("app", TIMEOUT).await.unwrap_err();
+    let unresolvable = nowhere.lookup("app", DEADLINE).await.unwrap_err();
     assert!(unresolvable.to_string().starts_with("cannot resolve no..name: "), "{unresolvable}");
 }
 
@@ -66,12 +69,12 @@ async fn long_errors_name_the_node_and_the_address() {
 #[tokio::test]
 #[ignore = "needs erlang"]
 async fn long_resolves_the_name_of_the_host() {
-    let epmd = RealEpmd::start();
-    let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
-    let by_name = EpmdClient { host: "localhost".to_owned(), port: epmd.port };
-    assert_eq!(by_name.lookup("app", TIMEOUT).await.unwrap().port, REGISTERED_PORT);
-    let absent = by_name.lookup("no", TIMEOUT).await.unwrap_err();
-    assert_eq!(absent.to_string(), format!("no is not registered at epmd on localhost:{}", epmd.port));
+    let epmd = Epmd::start();
+    let _app = epmd.register("app");
+    let by_name = EpmdClient { host: "localhost".to_owned(), port: epmd.port() };
+    assert_eq!(by_name.lookup("app", DEADLINE).await.unwrap().port, REGISTERED_PORT);
+    let absent = by_name.lookup("no", DEADLINE).await.unwrap_err();
+    assert_eq!(absent.to_string(), format!("no is not registered at epmd on localhost:{}", epmd.port()));
 }
 
 /// Starts a fake epmd that sends this response to one request, and then closes the connection or waits.
@@ -106,18 +109,18 @@ async fn reports_invalid_responses() {
         ),
     ] {
         let epmd = fake_epmd(answer.to_vec(), true).await;
-        let err = epmd.lookup("app", TIMEOUT).await.unwrap_err();
+        let err = epmd.lookup("app", DEADLINE).await.unwrap_err();
         assert_eq!(err.to_string(), reason.replace("{at}", &epmd.at()));
     }
     let epmd = fake_epmd(vec![b' '; NAMES_BYTES_MAX + 100], true).await;
-    let err = epmd.alive_names(TIMEOUT).await.unwrap_err();
+    let err = epmd.alive_names(DEADLINE).await.unwrap_err();
     assert!(err.to_string().ends_with("the response has more than 1048576 bytes"), "{err}");
     let epmd = fake_epmd(registered[..10].to_vec(), false).await;
     let err = epmd.lookup("app", Duration::from_millis(50)).await.unwrap_err();
     assert_eq!(err.to_string(), format!("epmd on {} does not answer", epmd.at()));
     // A complete response does not need the end of the connection.
     let epmd = fake_epmd(registered.to_vec(), false).await;
-    assert_eq!(epmd.lookup("app", TIMEOUT).await.unwrap().port, 0x1234);
+    assert_eq!(epmd.lookup("app", DEADLINE).await.unwrap().port, 0x1234);
 }
 
 /// An invalid value is ignored.

@@ -1,78 +1,38 @@
 //! Tests with a real BEAM node that runs with `-proto_dist inet_tls`, at its own epmd.
 
-use std::process::{Command, Stdio};
-
 use rcgen::SanType;
-use test_support::{DEADLINE, Process, free_port, tied};
+use test_support::{DEADLINE, beam::Beam, epmd::Epmd};
 
 use super::*;
 
 const HOST: &str = "127.0.0.1";
-/// Time between two queries to epmd.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Capabilities that each release of OTP requires, without the flag of visible nodes.
 const FLAGS: u64 = 0x0005_0307_4fbc;
 
 /// Node with its epmd. Both end when this value is dropped.
-struct Beam {
-    epmd_port: u16,
-    _epmd: Process,
-    _node: Process,
-    _home: TempDir,
+struct TlsNode {
+    _beam: Beam,
+    epmd: Epmd,
+    _directory: TempDir,
 }
 
-impl Beam {
+impl TlsNode {
     /// Starts `beam@127.0.0.1` with these TLS options for incoming and outgoing connections.
     fn start(options: &str) -> Self {
-        require_program("erl -noshell -eval 'halt().'", "erlang-base");
-        let ssl = "erl -noshell -eval 'halt(case code:which(ssl) of non_existing -> 1; _ -> 0 end).'";
-        require_program(ssl, "erlang-ssl");
-        let home = tempfile::tempdir().unwrap();
-        let optfile = home.path().join("ssl_dist.conf");
+        let directory = tempfile::tempdir().unwrap();
+        let optfile = directory.path().join("ssl_dist.conf");
         fs::write(&optfile, format!("[{{server, [{options}]}}, {{client, [{options}]}}].\n")).unwrap();
-        let epmd_port = free_port();
-        let mut epmd = quiet("epmd", &home);
-        let epmd = Process::start(epmd.args(["-port", &epmd_port.to_string(), "-address", HOST]));
-        let mut node = quiet("erl", &home);
-        node.args([
-            "-noshell",
-            "-noinput",
-            "-start_epmd",
-            "false",
-            "-setcookie",
-            "c",
-            "-name",
-            "beam@127.0.0.1",
-        ])
-        .args(["-proto_dist", "inet_tls", "-ssl_dist_optfile"])
-        .arg(optfile)
-        .env("ERL_EPMD_PORT", epmd_port.to_string());
-        Self { epmd_port, _epmd: epmd, _node: Process::start(&mut node), _home: home }
+
+        let epmd = Epmd::start();
+        let identity = ["-name", "beam@127.0.0.1", "-setcookie", "c"];
+        let tls = ["-proto_dist", "inet_tls", "-ssl_dist_optfile", optfile.to_str().unwrap()];
+        let beam = Beam::start(&[identity, tls].concat(), epmd.port());
+        beam.await_ready();
+        Self { _beam: beam, epmd, _directory: directory }
     }
 
-    /// Opens a TCP connection as soon as the node accepts one.
     async fn dial(&self) -> TcpStream {
-        let port = tokio::time::timeout(DEADLINE, async {
-            loop {
-                if let Some(port) = self.port() {
-                    break port;
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        });
-        TcpStream::connect((HOST, port.await.expect("the BEAM node is not registered at epmd")))
-            .await
-            .unwrap()
-    }
-
-    fn port(&self) -> Option<u16> {
-        let names =
-            Command::new("epmd").args(["-port", &self.epmd_port.to_string(), "-names"]).output().unwrap();
-        let names = String::from_utf8(names.stdout).unwrap();
-        names
-            .lines()
-            .find_map(|line| line.strip_prefix("name beam at port "))
-            .map(|port| port.parse().unwrap())
+        TcpStream::connect((HOST, self.epmd.ports()["beam"])).await.unwrap()
     }
 
     /// Returns the response of the node to a name, inside TLS.
@@ -89,21 +49,6 @@ impl Beam {
         };
         tokio::time::timeout(DEADLINE, Box::pin(exchange)).await.expect("no response from the BEAM node")
     }
-}
-
-/// Panics with the name of the Debian package if a program is missing.
-fn require_program(command: &str, package: &str) {
-    let found = Command::new("sh").args(["-c", command]).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    assert!(
-        found.is_ok_and(|found| found.success()),
-        "package {package} is missing; `make test` installs what can be installed"
-    );
-}
-
-fn quiet(program: &str, home: &TempDir) -> Command {
-    let mut command = tied(program);
-    command.current_dir(home).env("HOME", home.path()).env("LC_ALL", "C.UTF-8");
-    command
 }
 
 fn send_name(name: &str) -> Vec<u8> {
@@ -147,7 +92,7 @@ async fn long_both_nodes_verify_certificates() {
     let certfile = issue(&pki);
     let ours = pki.with(&certfile);
     for versions in ["", ", {versions, ['tlsv1.3']}"] {
-        let beam = Beam::start(&(verify_peer(&pki, &certfile) + versions));
+        let beam = TlsNode::start(&(verify_peer(&pki, &certfile) + versions));
         assert_eq!(beam.status(ours.clone()).await.unwrap(), b"sok");
         let without_certificate = beam.status(json!({ "cacertfile": pki.path("ca.pem") })).await;
         check_error(
@@ -174,6 +119,6 @@ async fn long_both_nodes_verify_certificates() {
 #[ignore = "needs erlang"]
 async fn long_no_certificates_are_necessary_without_verification() {
     let pki = Pki::new();
-    let beam = Beam::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])));
+    let beam = TlsNode::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])));
     assert_eq!(beam.status(json!({ "verify": "verify_none" })).await.unwrap(), b"sok");
 }

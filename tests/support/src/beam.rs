@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     collections::{BTreeSet, VecDeque},
+    env,
     fs::{self, File},
     io::{BufRead as _, BufReader, Write as _},
     path::{Path, PathBuf},
@@ -13,15 +14,15 @@ use std::{
 
 use rustix::process::Signal;
 use tempfile::TempDir;
-use test_support::{DEADLINE, Process, now, pause, tied};
 
-use crate::harness::{host::private_directory, tools::need};
+use crate::{DEADLINE, Process, need, now, pause, tied};
 
 /// Arguments that save CPU time, because many nodes run on one machine.
 const ONE_SCHEDULER: &[&str] = &["+S", "1:1", "+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"];
 
 /// An Erlang node. It ends when this value is dropped or the thread of the test ends.
-pub(crate) struct Beam {
+#[derive(Debug)]
+pub struct Beam {
     node: String,
     command: Vec<String>,
     epmd_port: u16,
@@ -30,6 +31,7 @@ pub(crate) struct Beam {
 }
 
 /// A running process of the node.
+#[derive(Debug)]
 struct Instance {
     process: Process,
     commands: ChildStdin,
@@ -37,14 +39,14 @@ struct Instance {
 }
 
 /// Output of the node. A thread reads it.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Output {
     messages: Mutex<Messages>,
     changed: Condvar,
 }
 
 /// The output by the kind of its lines.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Messages {
     answers: VecDeque<Result<String, String>>,
     nodedowns: Vec<String>,
@@ -54,7 +56,7 @@ struct Messages {
 
 impl Beam {
     /// Starts a node, and does not wait until it is ready. The methods that evaluate expressions do.
-    pub(crate) fn start(arguments: &[&str], epmd_port: u16) -> Self {
+    pub fn start(arguments: &[&str], epmd_port: u16) -> Self {
         need("erl", "erlang-base");
         let code = code().to_str().unwrap();
         let fixed = ["erl", "-noinput", "-start_epmd", "false", "-pa", code, "-s", "steered"];
@@ -66,24 +68,25 @@ impl Beam {
             command.iter().skip_while(|argument| !matches!(**argument, "-name" | "-sname" | "--name")).nth(1);
         let node = (*name.expect("the arguments must contain a node name")).to_owned();
         let command: Vec<String> = command.into_iter().map(str::to_owned).collect();
-        let home = private_directory();
+        let home = tempfile::tempdir().unwrap();
         let instance = RefCell::new(Instance::start(&command, epmd_port, home.path()));
         Self { node, command, epmd_port, home, instance }
     }
 
     /// Starts a node that has ended again.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         assert!(self.ended(), "{} is still running", self.node);
         *self.instance.get_mut() = Instance::start(&self.command, self.epmd_port, self.home.path());
     }
 
-    pub(crate) fn node(&self) -> &str {
+    /// Returns the name with which the node was started.
+    pub fn node(&self) -> &str {
         &self.node
     }
 
     /// Evaluates an expression, and returns its value. The expression must end with a full stop.
     #[track_caller]
-    pub(crate) fn eval(&self, expression: &str) -> String {
+    pub fn eval(&self, expression: &str) -> String {
         match self.try_eval(expression) {
             Ok(value) => value,
             Err(error) => panic!("{} cannot evaluate {expression}: {error}\n{}", self.node, self.log()),
@@ -97,7 +100,7 @@ impl Beam {
     }
 
     /// Sends an expression, and does not wait for its value. [`Beam::answer`] does.
-    pub(crate) fn command(&self, expression: &str) {
+    pub fn command(&self, expression: &str) {
         self.await_ready();
         // If the node has ended, `answer` returns an error.
         let _written = writeln!(self.instance.borrow_mut().commands, "{expression}");
@@ -105,7 +108,7 @@ impl Beam {
 
     /// Returns the value of the next expression that was sent.
     #[track_caller]
-    pub(crate) fn answer(&self) -> Result<String, String> {
+    pub fn answer(&self) -> Result<String, String> {
         let output = Arc::clone(&self.instance.borrow().output);
         let answer = output.wait(|messages| messages.answers.pop_front());
         answer.unwrap_or_else(|error| panic!("{}: {error}\n{}", self.node, self.log()))
@@ -113,7 +116,7 @@ impl Beam {
 
     /// Waits until the node has started, and other nodes can connect to it.
     #[track_caller]
-    pub(crate) fn await_ready(&self) {
+    pub fn await_ready(&self) {
         let output = Arc::clone(&self.instance.borrow().output);
         if let Err(error) = output.wait(|messages| messages.ready().then_some(())) {
             panic!("{} does not start: {error}\n{}", self.node, self.log());
@@ -122,26 +125,26 @@ impl Beam {
 
     /// Returns the visible nodes that this node is connected to.
     #[track_caller]
-    pub(crate) fn nodes(&self) -> BTreeSet<String> {
+    pub fn nodes(&self) -> BTreeSet<String> {
         names(&self.eval("nodes()."))
     }
 
     /// Returns the hidden nodes that this node is connected to.
     #[track_caller]
-    pub(crate) fn hidden(&self) -> BTreeSet<String> {
+    pub fn hidden(&self) -> BTreeSet<String> {
         names(&self.eval("nodes(hidden)."))
     }
 
     /// Waits until the node is connected to exactly these visible nodes.
     #[track_caller]
-    pub(crate) fn wait_nodes<T: AsRef<str>>(&self, nodes: impl IntoIterator<Item = T>) {
+    pub fn wait_nodes<T: AsRef<str>>(&self, nodes: impl IntoIterator<Item = T>) {
         let nodes: BTreeSet<String> = nodes.into_iter().map(|node| node.as_ref().to_owned()).collect();
         self.wait_until(&format!("connections to {nodes:?}"), || self.nodes() == nodes);
     }
 
     /// Waits until a condition is met.
     #[track_caller]
-    pub(crate) fn wait_until(&self, what: &str, mut is_met: impl FnMut() -> bool) {
+    pub fn wait_until(&self, what: &str, mut is_met: impl FnMut() -> bool) {
         let deadline = now() + DEADLINE;
         while !is_met() {
             if now() > deadline || self.ended() {
@@ -153,12 +156,12 @@ impl Beam {
     }
 
     /// Returns the visible nodes that this node has lost since its last start, with the reasons.
-    pub(crate) fn nodedowns(&self) -> Vec<String> {
+    pub fn nodedowns(&self) -> Vec<String> {
         self.instance.borrow().output.lock().nodedowns.clone()
     }
 
     /// Returns the log: all output that is not the value of an expression.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         let errors = fs::read_to_string(self.home.path().join("errors")).unwrap_or_default();
         let mut lines = self.instance.borrow().output.lock().log.clone();
         lines.extend(errors.lines().map(str::to_owned));
@@ -166,24 +169,24 @@ impl Beam {
     }
 
     /// Kills the node with SIGKILL, and waits for its end.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         self.signal(Signal::KILL);
         self.wait_end();
     }
 
     /// Stops the node with SIGTERM, and waits for its end.
-    pub(crate) fn terminate(&self) {
+    pub fn terminate(&self) {
         self.signal(Signal::TERM);
         self.wait_end();
     }
 
     /// Freezes the node with SIGSTOP. It keeps its connections, but does not respond.
-    pub(crate) fn freeze(&self) {
+    pub fn freeze(&self) {
         self.signal(Signal::STOP);
     }
 
     /// Lets a frozen node continue.
-    pub(crate) fn thaw(&self) {
+    pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
@@ -294,8 +297,8 @@ fn code() -> &'static Path {
     static CODE: OnceLock<PathBuf> = OnceLock::new();
     CODE.get_or_init(|| {
         need("erlc", "erlang-base");
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("steered");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/e2e/harness/steered.erl");
+        let directory = env::current_exe().unwrap().with_file_name("steered");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/steered.erl");
         fs::create_dir_all(&directory).unwrap();
         let scratch = tempfile::tempdir_in(&directory).unwrap();
         let compiled = Command::new("erlc").arg("-o").arg(scratch.path()).arg(source).output().unwrap();

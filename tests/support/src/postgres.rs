@@ -10,28 +10,33 @@ use std::{
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
-use test_support::{Process, free_port};
+
+use crate::{Process, free_port};
 
 /// The user `nobody`: both servers refuse to run as root.
 const USER: u32 = 65_534;
 
 /// PostgreSQL server. It ends when this value is dropped or the thread of the test ends.
-pub(crate) struct Postgres {
+#[derive(Debug)]
+pub struct Postgres {
     directory: TempDir,
     address: &'static str,
-    pub(crate) port: u16,
+    /// The port on which it listens.
+    pub port: u16,
     process: Option<Process>,
 }
 
 /// PgBouncer in transaction mode, in front of a server. All of its clients share one server connection.
-pub(crate) struct PgBouncer {
+#[derive(Debug)]
+pub struct PgBouncer {
     _directory: TempDir,
     port: u16,
     _process: Process,
 }
 
 impl Postgres {
-    pub(crate) fn start() -> Self {
+    /// Creates a database whose user `postgres` needs no password, and starts its server.
+    pub fn start() -> Self {
         let mut server =
             Self { directory: directory(), address: "127.0.0.1", port: free_port(), process: None };
         let data = server.data();
@@ -43,12 +48,14 @@ impl Postgres {
     }
 
     /// Starts a streaming replica of this server.
-    pub(crate) fn standby(&self) -> Self {
+    #[must_use]
+    pub fn standby(&self) -> Self {
         self.standby_at(self.address, free_port())
     }
 
     /// Starts a streaming replica at an address of loopback.
-    pub(crate) fn standby_at(&self, address: &'static str, port: u16) -> Self {
+    #[must_use]
+    pub fn standby_at(&self, address: &'static str, port: u16) -> Self {
         let mut server = Self { directory: directory(), address, port, process: None };
         let options =
             ["--no-sync", "--write-recovery-conf", "--checkpoint=fast", "--dbname", &self.url(), "--pgdata"];
@@ -58,16 +65,18 @@ impl Postgres {
         server
     }
 
-    pub(crate) fn url(&self) -> String {
+    /// Returns the connection string for the user and the database `postgres`.
+    pub fn url(&self) -> String {
         format!("postgres://postgres@{}:{}/postgres?sslmode=disable", self.address, self.port)
     }
 
-    pub(crate) fn socket_directory(&self) -> &Path {
+    /// Returns the directory of the Unix socket.
+    pub fn socket_directory(&self) -> &Path {
         self.directory.path()
     }
 
     /// Writes a file that the server can read. Returns its path.
-    pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
+    pub fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.data().join(name);
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
@@ -77,21 +86,23 @@ impl Postgres {
 
     /// Runs SQL, and returns the output.
     #[track_caller]
-    pub(crate) fn run(&self, sql: &str) -> String {
+    pub fn run(&self, sql: &str) -> String {
         self.run_in("postgres", sql)
     }
 
+    /// Runs SQL in another database, and returns the output.
     #[track_caller]
-    pub(crate) fn run_in(&self, database: &str, sql: &str) -> String {
+    pub fn run_in(&self, database: &str, sql: &str) -> String {
         printed(sql, psql(&format!("{}&dbname={database}", self.url()), sql))
     }
 
-    pub(crate) fn has_table(&self, name: &str) -> bool {
+    /// Whether the database `postgres` has this table.
+    pub fn has_table(&self, name: &str) -> bool {
         self.run(&format!("SELECT to_regclass('{name}') IS NOT NULL")) == "t"
     }
 
     /// Ends the server as an administrator does. Clients are disconnected.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             process.signal(Signal::INT);
             process.wait();
@@ -99,18 +110,18 @@ impl Postgres {
     }
 
     /// Kills all processes of the server.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.process.take().unwrap().wait();
     }
 
     /// Stops all processes without closing their sockets.
-    pub(crate) fn freeze(&self) {
+    pub fn freeze(&self) {
         self.signal(Signal::STOP);
     }
 
     /// Starts the server again, or continues a frozen one.
-    pub(crate) fn resume(&mut self) {
+    pub fn resume(&mut self) {
         if self.process.is_some() {
             return self.signal(Signal::CONT);
         }
@@ -157,12 +168,13 @@ impl Drop for Postgres {
 }
 
 impl PgBouncer {
-    pub(crate) fn start(server: &Postgres) -> Self {
+    /// Starts a pooler that asks for no password.
+    pub fn start(server: &Postgres) -> Self {
         Self::with_login(server, "trust", "")
     }
 
     /// Starts a pooler that checks the password of `postgres` with this `auth_type`.
-    pub(crate) fn with_login(server: &Postgres, auth_type: &str, password: &str) -> Self {
+    pub fn with_login(server: &Postgres, auth_type: &str, password: &str) -> Self {
         let (directory, port) = (directory(), free_port());
         let users = directory.path().join("users");
         fs::write(&users, format!("\"postgres\" \"{password}\"\n")).unwrap();
@@ -180,13 +192,14 @@ impl PgBouncer {
         Self { _directory: directory, port, _process: process }
     }
 
-    pub(crate) fn url(&self) -> String {
+    /// Returns the connection string for the user and the database `postgres`.
+    pub fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
 
     /// Runs SQL as another client of the pool, and returns the output.
     #[track_caller]
-    pub(crate) fn run(&self, sql: &str) -> String {
+    pub fn run(&self, sql: &str) -> String {
         // PgBouncer refuses a login with options. Like Postgrex, this client has no name.
         printed(sql, psql(&format!("{}&options=&application_name=", self.url()), sql))
     }
@@ -240,7 +253,7 @@ fn has_other_users() -> bool {
 }
 
 /// Returns the path of a program of the server on the `PATH`, or else of the newest version of Debian.
-pub(crate) fn program(name: &str) -> PathBuf {
+pub fn program(name: &str) -> PathBuf {
     let path = env::var_os("PATH").unwrap_or_default();
     if let Some(initdb) = env::split_paths(&path).find_map(|it| it.join("initdb").canonicalize().ok()) {
         return initdb.with_file_name(name);

@@ -7,10 +7,12 @@ use std::{
 
 use rustix::process::Signal;
 use tempfile::TempDir;
-use test_support::{Process, free_port, tied};
+
+use crate::{Process, free_port, need, tied, tool_path};
 
 /// Server process. It ends when this value is dropped or the thread of the test ends.
-pub(crate) struct Knot {
+#[derive(Debug)]
+pub struct Knot {
     directory: TempDir,
     port: u16,
     process: Option<Process>,
@@ -18,7 +20,7 @@ pub(crate) struct Knot {
 
 impl Knot {
     /// Starts a server with these zones. Each has a name with a trailing dot, and additional records.
-    pub(crate) fn start(zones: &[(&str, &str)]) -> Self {
+    pub fn start(zones: &[(&str, &str)]) -> Self {
         let mut knot = Self { directory: tempfile::tempdir().unwrap(), port: free_port(), process: None };
         for (zone, records) in zones {
             knot.write_zone(zone, records);
@@ -29,17 +31,18 @@ impl Knot {
         knot
     }
 
-    pub(crate) fn port(&self) -> u16 {
+    /// Returns the port for UDP and TCP.
+    pub fn port(&self) -> u16 {
         self.port
     }
 
     /// Returns the address for the option `nameservers`.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
     /// Writes the file of a zone. It takes effect after [`Knot::reload`].
-    pub(crate) fn write_zone(&self, zone: &str, records: &str) {
+    pub fn write_zone(&self, zone: &str, records: &str) {
         let text = format!(
             "$ORIGIN {zone}\n@ 60 SOA ns admin 1 3600 600 86400 5\n@ 60 NS ns\nns 60 A 127.0.0.1\n{records}\n"
         );
@@ -47,12 +50,12 @@ impl Knot {
     }
 
     /// Writes the file of a zone without checks.
-    pub(crate) fn write_file(&self, zone: &str, text: &str) {
+    pub fn write_file(&self, zone: &str, text: &str) {
         fs::write(self.directory.path().join(format!("{zone}zone")), text).unwrap();
     }
 
     /// Writes the list of zones. It takes effect after [`Knot::reload`].
-    pub(crate) fn write_config(&self, zones: &[&str]) {
+    pub fn write_config(&self, zones: &[&str]) {
         let (directory, port) = (self.directory.path().display(), self.port);
         let zones: String = zones.iter().map(|zone| format!("  - domain: {zone}\n")).collect();
         let config = format!(
@@ -67,7 +70,7 @@ impl Knot {
 
     /// Changes records of a zone in one transaction. Each has a name below the zone, a TTL, a type and data.
     #[track_caller]
-    pub(crate) fn change(&self, zone: &str, remove: &[&str], add: &[&str]) {
+    pub fn change(&self, zone: &str, remove: &[&str], add: &[&str]) {
         self.control(&["zone-begin", zone]);
         for (verb, records) in [("zone-unset", remove), ("zone-set", add)] {
             for record in records {
@@ -80,13 +83,13 @@ impl Knot {
 
     /// Reloads the configuration and the zones.
     #[track_caller]
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         self.control(&["reload"]);
         self.control(&["zone-reload"]);
     }
 
     /// Returns the number of queries since the start.
-    pub(crate) fn queries(&self) -> u64 {
+    pub fn queries(&self) -> u64 {
         let output = self.control(&["stats", "mod-stats.server-operation"]);
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let count = text.lines().find_map(|line| line.strip_prefix("mod-stats.server-operation[query] = "));
@@ -94,24 +97,27 @@ impl Knot {
     }
 
     /// Stops the process without closing its sockets, so that it does not answer.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.process.as_ref().unwrap().signal(Signal::STOP);
     }
 
-    pub(crate) fn resume(&self) {
+    /// Continues a paused server.
+    pub fn resume(&self) {
         self.process.as_ref().unwrap().signal(Signal::CONT);
     }
 
-    pub(crate) fn kill(&mut self) {
+    /// Kills the server. Its files stay.
+    pub fn kill(&mut self) {
         self.process = None;
     }
 
     /// Starts the server again with the same port and files.
-    pub(crate) fn restart(&mut self) {
-        require_program("knotd", "knot");
-        require_program("knotc", "knot");
+    pub fn restart(&mut self) {
+        need("knotd", "knot");
+        need("knotc", "knot");
         self.kill();
-        let process = Process::start(on_path(&mut tied("knotd")).args(["--config", &self.config()]));
+        let process =
+            Process::start(tied("knotd").env("PATH", tool_path()).args(["--config", &self.config()]));
         process.wait_for("knotd to answer", || self.try_control(&["status"]).status.success().then_some(()));
         self.process = Some(process);
     }
@@ -124,7 +130,8 @@ impl Knot {
     }
 
     fn try_control(&self, words: &[&str]) -> Output {
-        on_path(&mut Command::new("knotc"))
+        Command::new("knotc")
+            .env("PATH", tool_path())
             .args(["--config", &self.config(), "--force", "--blocking"])
             .args(words)
             .output()
@@ -134,18 +141,4 @@ impl Knot {
     fn config(&self) -> String {
         self.directory.path().join("knot.conf").display().to_string()
     }
-}
-
-/// Panics with the name of the Debian package if a program is missing.
-fn require_program(name: &str, package: &str) {
-    let found = on_path(&mut Command::new("sh")).args(["-c", "command -v \"$0\" >/dev/null", name]).status();
-    assert!(
-        found.is_ok_and(|found| found.success()),
-        "{name} is missing (package {package}); `make test` installs what can be installed"
-    );
-}
-
-/// Debian installs servers in directories that are not in the `PATH` of users.
-fn on_path(command: &mut Command) -> &mut Command {
-    command.env("PATH", format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default()))
 }
