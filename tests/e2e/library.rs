@@ -60,7 +60,7 @@ async fn a_daemon_and_its_commands_work_with_a_node_whose_application_blocks() {
 #[ignore = "needs namespaces, ip, nft"]
 fn long_an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
     lab::run(1, |lab| {
-        lab::tool("ip", &["-netns", "n1", "link", "delete", "eth0"], "");
+        lab::ip(1, "link delete eth0");
 
         lab.within(1, || {
             let with_seed = |seed| Cluster::builder("laptop", Secret::inline(SECRET)).seeds([seed]);
@@ -83,7 +83,7 @@ fn long_gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_rout
         let config: TopologyConfig = toml::from_str("strategy = 'authenticated_gossip'").unwrap();
 
         let nodes = [1, 2].map(|machine| {
-            lab::tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], vpn);
+            lab::ip(machine, vpn);
             let topology = config.clone().resolve(&[strategy_gossip::plugin()]).unwrap();
             let node = Cluster::builder("library", Secret::inline(SECRET)).address(lab.address(machine));
             lab.within(machine, || node.topology("default", topology).start().unwrap())

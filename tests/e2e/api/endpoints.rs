@@ -61,7 +61,7 @@ async fn a_follower_receives_only_complete_lists_also_across_a_restart() {
 fn start_cluster(lab: &Lab, plugins: &Plugins) -> [Host; 3] {
     let hosts = [1, 2, 3].map(|machine| {
         let second = format!("10.78.0.{machine}");
-        lab::tool("ip", &["-netns", &format!("n{machine}"), "address", "add", &format!("{second}/16"), "dev", "eth0"], "");
+        lab::ip(machine, &format!("address add {second}/16 dev eth0"));
         let (name, first) = (lab.node(machine), lab.address(machine));
         let node = format!("node = {{ name = '{name}', service = 'web', addresses = ['{first}:{machine}1', '{second}:{machine}2'] }}");
         let config = format!(

@@ -22,7 +22,7 @@ use crate::harness::{
     clients::metric,
     dns::ask_for,
     host::{Host, Launch, outcome, private_directory},
-    lab::{self, Lab},
+    lab::{self, Lab, ip},
 };
 
 const SECRET: &str = "'the secret of the tests'";
@@ -53,10 +53,6 @@ fn application(lab: &Lab, machine: usize) -> TcpListener {
 
 fn web(machine: usize) -> String {
     format!("web@10.77.0.{machine}")
-}
-
-fn ip(machine: usize, command: &str) {
-    lab::tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], command);
 }
 
 fn ask(lab: &Lab, machine: usize, name: &str) -> String {

@@ -1,5 +1,6 @@
 # Checks how the container entrypoint handles signals and exits. It runs as process 1, with its own network and /run.
-# `make lab SUITE=docker` has whole deploys. This script is root in new namespaces, and its argument is the program.
+# `make lab SUITE=docker` has whole deploys. This script is root in the network of harness/lab.rs, where
+# container N uses machine N. Its argument is the program.
 set -Eeuo pipefail
 repository=$(realpath "$(dirname "$0")/../../..")
 example=$repository/examples/compose
@@ -8,7 +9,6 @@ export CLUSTER_HOST_CONFIG=$example/cluster.toml CLUSTER_HOST_DRAIN_SECONDS=1 CL
 CLUSTER_SECRET=$(cluster-host keygen)
 unset XDG_RUNTIME_DIR XDG_STATE_HOME
 
-mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /dev/shm
 cd /dev/shm
 trap 'echo "line $LINENO failed, called from ${BASH_LINENO[*]}"; tail -n 30 ./*.log' ERR
@@ -16,7 +16,6 @@ touch hosts
 mount --bind hosts /etc/hosts
 echo 'multi on' >host.conf
 export RESOLV_HOST_CONF=$PWD/host.conf
-ip link add hub up type bridge
 containers=()
 
 await() {
@@ -24,21 +23,17 @@ await() {
     until "$@"; do ((SECONDS < end)) || return 1; sleep 0.2; done
 }
 
-publish() { printf '10.0.0.%s web\n' "${!containers[@]}" >hosts; }
+publish() { printf '10.77.0.%s web\n' "${!containers[@]}" >hosts; }
 
 # NUMBER COMMAND...: a container that ran before gets its files back, as after `docker restart`.
 start() {
-    local port=port$((++ports))
-    ip netns add "c$1"
-    ip link add "$port" up master hub type veth peer name eth0 address "02:00:00:00:00:0$1" netns "c$1"
-    printf '%s\n' 'link set lo up' 'link set eth0 up' "address add 10.0.0.$1/24 dev eth0" | ip -netns "c$1" -batch -
+    ip link set "port$1" up
     containers[$1]=starting
     publish
-    HOME=$PWD/home$1 nsenter "--net=/run/netns/c$1" unshare --pid --fork --mount-proc \
+    HOME=$PWD/home$1 nsenter "--net=/run/netns/n$1" unshare --pid --fork --mount-proc \
         sh -c 'mount -t tmpfs tmpfs /run && exec setsid cluster-host-entrypoint "$@"' sh "${@:2}" <<<"input of $1" &>>"$1.log" &
     containers[$1]=$!
 }
-ports=0
 
 # PID: prints the oldest child.
 child() { cut -d ' ' -f 1 "/proc/$1/task/$1/children"; }
@@ -50,15 +45,14 @@ exits_with() {
     local code=0
     await has_exited "$1"
     wait "${containers[$1]}" || code=$?
-    ip -netns "c$1" link delete eth0
-    ip netns delete "c$1"
+    ip link set "port$1" down
     unset "containers[$1]"
     publish
     ((code == $2))
 }
 
 # NUMBER PORT/PATH
-get() { nsenter "--net=/run/netns/c$1" curl --silent --noproxy '*' --max-time 10 "127.0.0.1:$2"; }
+get() { nsenter "--net=/run/netns/n$1" curl --silent --noproxy '*' --max-time 10 "127.0.0.1:$2"; }
 # NUMBER STATES: whether the daemon's members have these states, and it isn't isolated.
 has() { [[ $(get "$1" 4444/v1/members | jq -r 'select(.isolated | not) | [.members[].state] | join(" ")') == "$2" ]]; }
 

@@ -17,7 +17,7 @@ use test_support::{
 
 use crate::harness::{
     host::{Host, Launch, Plugins, linked_program},
-    recipe,
+    lab, recipe,
 };
 
 const NAMESPACES: [&str; 7] =
@@ -31,18 +31,15 @@ fn long_one_file_and_one_command_cover_all_services() {
 }
 
 #[test]
-#[ignore = "needs namespaces, ip"]
-fn long_ipv6_seeds_select_an_ipv6_address() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/ipv6_seeds.sh");
-    let program = env!("CARGO_BIN_EXE_cluster-host-bare");
-    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
-}
-
-#[test]
-#[ignore = "needs namespaces, ip, jq, python3"]
+#[ignore = "needs namespaces, ip, nft, jq, python3"]
 fn long_the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/entrypoint.sh");
-    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script]).arg(linked_program()));
+    lab::run(8, |_| {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/deployment/entrypoint.sh");
+        let own_processes = ["--pid", "--fork", "--kill-child", "--mount-proc"];
+        recipe::output(
+            Command::new("unshare").args(own_processes).args(["bash", script]).arg(linked_program()),
+        );
+    });
 }
 
 #[test]

@@ -131,7 +131,7 @@ impl Lab {
             let inside = format!(
                 "link set lo up\nlink set eth0 up\naddress add {address}/16 dev eth0\nroute add 224.0.0.0/4 dev eth0\n"
             );
-            tool("ip", &["-netns", &format!("n{host}"), "-batch", "-"], &inside);
+            ip(host, &inside);
         }
         lab
     }
@@ -185,6 +185,12 @@ impl Lab {
         self.all().map(|host| self.start(host, options, "connect = \"none\"")).collect()
     }
 
+    /// Adds a cable that bypasses the switch. Each end is a machine, with the name of its new interface.
+    pub(crate) fn add_link(&self, (machine, name): (usize, &str), (peer, peer_name): (usize, &str)) {
+        ip(machine, &format!("link add {name} up type veth peer name {peer_name} netns n{peer}"));
+        ip(peer, &format!("link set {peer_name} up"));
+    }
+
     /// Disconnects the left half of the network from the right half.
     pub(crate) fn partition(&self) {
         tool("ip", &["link", "set", "trunk", "down"], "");
@@ -228,6 +234,11 @@ impl Lab {
             inside.join().unwrap()
         })
     }
+}
+
+/// Runs commands of `ip` on a machine, one from each line.
+pub(crate) fn ip(machine: usize, commands: &str) {
+    tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], commands);
 }
 
 /// Runs a program that must succeed, and returns its output.

@@ -1,5 +1,6 @@
 //! Daemons learn their members from seeds: a list of addresses, or the nodes of any strategy with `seeds = true`.
 
+mod dual_stack;
 mod firewalls;
 mod loopback;
 mod networks;

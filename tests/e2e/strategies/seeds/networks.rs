@@ -12,15 +12,11 @@ use super::{CLUSTER, wait_status};
 use crate::harness::{
     dns::ask_for,
     host::{Host, Launch, outcome},
-    lab::{self, Lab},
+    lab::{self, Lab, ip},
 };
 
 const SECRET: &str = "the secret of the tests";
 const WORKER: usize = 3;
-
-fn ip(machine: usize, commands: &str) {
-    lab::tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], commands);
-}
 
 /// Adds the network 10.88.0.0/24, which is the worker's only one.
 fn add_second_network(lab: &Lab) {

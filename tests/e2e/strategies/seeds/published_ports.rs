@@ -5,7 +5,7 @@ use test_support::server::{Reply, Server};
 use super::wait_status;
 use crate::harness::{
     host::{Host, Launch, outcome},
-    lab::{self, Lab},
+    lab::{self, Lab, ip},
 };
 
 /// The lab's machines 1 and 2 are the hosts, and the next two their containers.
@@ -21,17 +21,10 @@ impl Container {
     /// Starts the container of a host at 10.88.0.2. Its application answers with the host's number.
     fn start(lab: &Lab, host: usize, config: &str) -> Self {
         let machine = host + HOSTS.len();
-        let ip = |machine, commands: &str| {
-            lab::tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], commands)
-        };
         ip(machine, "link delete eth0");
-        ip(
-            host,
-            &format!(
-                "link add inside up type veth peer name eth0 netns n{machine}\naddress add 10.88.0.1/16 dev inside"
-            ),
-        );
-        ip(machine, "link set eth0 up\naddress add 10.88.0.2/16 dev eth0\nroute add default via 10.88.0.1");
+        lab.add_link((host, "inside"), (machine, "eth0"));
+        ip(host, "address add 10.88.0.1/16 dev inside");
+        ip(machine, "address add 10.88.0.2/16 dev eth0\nroute add default via 10.88.0.1");
 
         // As with Docker and Podman, a container can use its own published ports too.
         let nat = "table ip nat {

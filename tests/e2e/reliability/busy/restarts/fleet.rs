@@ -22,7 +22,7 @@ use test_support::{
 
 use crate::harness::{
     host::{Host, Launch, outcome},
-    lab::{Lab, tool},
+    lab::{Lab, ip},
     recipe,
 };
 
@@ -183,12 +183,8 @@ impl<'a> Fleet<'a> {
 
     pub(super) fn add_vpn(&mut self, machine: usize) {
         let host = self.site.host(machine);
-        let commands = format!(
-            "link add tailscale0 up type veth peer name tunnel\n\
-             link set tunnel up\n\
-             address add 100.64.0.{host}/32 dev tailscale0\n"
-        );
-        tool("ip", &["-netns", &format!("n{host}"), "-batch", "-"], &commands);
+        self.site.lab.add_link((host, "tailscale0"), (host, "tunnel"));
+        ip(host, &format!("address add 100.64.0.{host}/32 dev tailscale0"));
         self.machines[machine].has_vpn = true;
     }
 
