@@ -330,6 +330,34 @@ fn sim_the_network_is_split_for_two_hours() {
 }
 
 #[test]
+fn without_the_failure_detector_a_partition_only_takes_the_other_side_down() {
+    let mut cluster = Cluster::new(1, 6, Options::default());
+    cluster.run_until(seconds(1), Cluster::agrees);
+
+    cluster.split(3);
+    cluster.run_for(TIMEOUT + seconds(10));
+    // Each of the six daemons loses three nodes.
+    assert_eq!(cluster.losses.len(), 18, "{:?}", cluster.losses);
+    assert!(cluster.losses.iter().all(|loss| loss.kind == EventKind::NodeDown));
+
+    cluster.heal();
+    cluster.run_until(seconds(10), Cluster::agrees);
+    assert_eq!(cluster.losses.len(), 18, "{:?}", cluster.losses);
+}
+
+#[test]
+fn without_the_failure_detector_packet_loss_takes_no_node_down() {
+    let mut config = Config::default();
+    config.heartbeat_interval = ConfigDuration::from_secs(2);
+    let mut cluster = Cluster::new(1, 6, Options { config, ..Options::default() });
+    cluster.loss = 0.2;
+
+    cluster.run_until(TIMEOUT, Cluster::agrees);
+    cluster.run_for(4 * TIMEOUT);
+    assert_eq!(cluster.losses, []);
+}
+
+#[test]
 #[ignore = "make sim"]
 fn sim_one_link_is_broken() {
     for (detects, expected) in [(false, 2), (true, 0)] {
