@@ -146,7 +146,7 @@ impl Lab {
     }
 
     /// Whether a machine is in the left half of the network.
-    pub(crate) fn is_left(&self, host: usize) -> bool {
+    fn is_left(&self, host: usize) -> bool {
         host <= self.hosts.div_ceil(2)
     }
 

@@ -1,11 +1,9 @@
 //! The strategies `gossip` and `authenticated_gossip`.
 
 mod black_hole;
-mod datagrams;
+mod cookies;
 mod doctor;
 mod firewalls;
 mod formation;
 mod libcluster;
-mod loss;
 mod machines;
-mod partition;

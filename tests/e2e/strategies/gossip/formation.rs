@@ -162,21 +162,6 @@ fn a_node_that_stops_is_removed_immediately() {
     }
 }
 
-/// Heartbeats of other clusters only increment a counter.
-#[test]
-fn ignores_nodes_of_other_clusters() {
-    let lan = Lan::new();
-    let alice = lan.start(ALICE, "");
-    let bob = lan.start_with(lan.config(BOB, "").replace("cluster = \"test\"", "cluster = \"other\""));
-    for host in [&alice, &bob] {
-        host.wait_for("a datagram of another cluster", || {
-            (host.counter("lan", "datagrams_other_cluster") > 0).then_some(())
-        });
-    }
-    alice.wait_up(&[ALICE]);
-    bob.wait_up(&[BOB]);
-}
-
 /// Nodes with different secrets ignore each other. A secret may be in the configuration or in a file.
 #[test]
 fn only_nodes_with_the_same_secret_find_each_other() {

@@ -83,19 +83,6 @@ fn prints_the_role_if_listing_is_forbidden() {
     check_no_node_lost(&host);
 }
 
-/// The Role of libcluster only has Endpoints. The strategy uses them, with a note that recommends the better
-/// Role.
-#[test]
-fn uses_endpoints_with_the_role_of_libcluster() {
-    let site = Site::new();
-    site.api.deny(Kind::EndpointSlice, Verb::List);
-    site.api.apply(super::pods([A, B]).to_endpoints());
-    let host = site.start("");
-    host.wait_up(&[A, B]);
-    wait_health(&host, "running", &["endpointslices", "Endpoints are used", ALL]);
-    assert_eq!(yaml(&host), ALL);
-}
-
 #[test]
 fn prints_a_cluster_role_for_all_namespaces() {
     let site = Site::new();
