@@ -62,7 +62,7 @@ done
 writes /var/lib/cluster-host/probe || fail "the service cannot write to its state directory"
 rm /var/lib/cluster-host/probe
 
-step "one secret serves two services, whose sockets the applications can use"
+step "one daemon runs a table and a file, and applications can use its socket"
 cp "$config" /tmp/empty.toml
 ip link add eth0 up type bridge
 ip address add 10.0.0.2/24 dev eth0
@@ -70,15 +70,27 @@ ip route add default dev eth0
 cluster-host keygen /tmp/secret
 install -o cluster-host -m 400 /tmp/secret /etc/cluster-host/
 sed -n '/^# cluster =/,/^# port/ { s/^# \?//p }' /tmp/empty.toml >"$config"
-sed 's/"web"/"api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
 systemctl restart cluster-host
-systemctl enable --now cluster-host@api
+mkdir /etc/cluster-host/cluster.services
+echo 'port = 8081' >/etc/cluster-host/cluster.services/mail.toml
 application() { RUNTIME_DIRECTORY=/run/shop setpriv --reuid=12345 --regid=12345 --groups=cluster-host -- "$@"; }
 has_service() { application cluster-host services | grep --quiet "$1"; }
-wait_until "both services are up" has_service 'api  *up'
-application cluster-host drain --instance api
-wait_until "the second service drains" has_service 'api  *down'
+wait_until "the table's service is up" has_service 'web  *up'
+wait_until "the file's service is up" has_service 'mail  *up'
+application cluster-host drain --instance mail
+wait_until "the file's service drains" has_service 'mail  *down'
+has_service 'web  *up' || fail "the drain has affected the other service"
 if application cat /etc/cluster-host/secret &>/dev/null; then fail "an application can read the secret"; fi
+rm -r /etc/cluster-host/cluster.services
+
+step "a second daemon needs a config file of its own"
+systemctl start cluster-host@web
+equal "state of a table's unit" "$(systemctl show cluster-host@web --property ActiveState --value)" inactive
+sed 's/^.services.web./[node]\nservice = "api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
+systemctl enable --now cluster-host@api
+wait_until "the second daemon's node is up" has_service 'api  *up'
+application cluster-host drain --instance api
+wait_until "the second daemon's node drains" has_service 'api  *down'
 cp /tmp/empty.toml "$config"
 
 step "shipped plugins run in the daemon and in their own processes"
@@ -157,7 +169,7 @@ dpkg --install "$deb"
 cmp "$config" /tmp/good.toml || fail "the configuration was changed"
 equal state "$(property ActiveState)" active
 [[ $(property MainPID) != "$pid" ]] || fail "the old process still runs"
-[[ ! -e /proc/$second ]] || fail "the old process of the second service still runs"
+[[ ! -e /proc/$second ]] || fail "the old process of the second daemon still runs"
 
 step "rollback: services that failed with the other version run again"
 rm /usr/bin/cluster-host
