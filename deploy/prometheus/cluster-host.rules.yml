@@ -117,20 +117,22 @@ groups:
       - alert: ClusterLocalNodeDown
         expr: >-
           cluster_local_node_up{job="cluster-host"} == 0
-          unless on (instance) cluster_local_node_held{job="cluster-host"} == 1
+          unless on (instance, node) cluster_local_node_held{job="cluster-host"} == 1
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "The local node of {{ $labels.instance }} is not up"
+          summary: "The local node {{ with $labels.node }}{{ . }} {{ end }}at {{ $labels.instance }} is not up"
           description: >-
-            cluster-host works, but its node is not attached: the node does not run, or has another name or cookie.
-            cluster-host topologies prints the reason.
+            cluster-host works, but this node fails its health check, is drained, or is not attached because it has another
+            name or cookie. cluster-host status prints the reason.
 
+      # Readiness concerns the daemon's own node, so a hold on one of its services is no excuse.
       - alert: ClusterHostNotReady
         expr: >-
           cluster_ready{job="cluster-host"} == 0
-          unless on (instance) cluster_local_node_held{job="cluster-host"} == 1
+          unless on (instance, node) cluster_local_node_held{job="cluster-host"} == 1
+          unless on (instance) min by (instance) (cluster_local_node_held{job="cluster-host"}) == 1
         for: 10m
         labels:
           severity: warning
@@ -139,6 +141,17 @@ groups:
           description: >-
             cluster-host ready prints the reason. If no node is ready, they may wait for each other: cluster-host check warns
             about this.
+
+      - alert: ClusterOldDaemon
+        expr: cluster_old_daemons{job="cluster-host"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} daemons are too old to see the services at {{ $labels.instance }}"
+          description: >-
+            Their machines send no requests to these services. cluster-host status names the daemons. Upgrade them to 0.2
+            or later, or roll this machine back.
 
       - alert: ClusterRestarts
         expr: increase(cluster_restarts_total{job="cluster-host"}[15m]) > 3

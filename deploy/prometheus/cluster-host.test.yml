@@ -163,6 +163,54 @@ tests:
           - labels: '{alertname="ClusterStateNotSaved"}'
             value: 1
 
+  # a has a held service and a failed one. All of b is held. c has a release without the label `node`, and is held.
+  - interval: 1m
+    input_series:
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="cluster-host@a"}', values: "1x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="a",node="cluster-host@a"}', values: "0x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="web@a"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="a",node="web@a"}', values: "1x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="mail@a"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="a",node="mail@a"}', values: "0x20" }
+      - { series: 'cluster_ready{job="cluster-host",instance="a"}', values: "0x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="cluster-host@b"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="cluster-host@b"}', values: "1x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="web@b"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="web@b"}', values: "1x20" }
+      - { series: 'cluster_ready{job="cluster-host",instance="b"}', values: "0x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="c"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="c"}', values: "1x20" }
+      - { series: 'cluster_ready{job="cluster-host",instance="c"}', values: "0x20" }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ClusterLocalNodeDown
+        exp_alerts:
+          - exp_labels: { severity: critical, job: cluster-host, instance: a, node: mail@a }
+            exp_annotations:
+              summary: "The local node mail@a at a is not up"
+              description: >-
+                cluster-host works, but this node fails its health check, is drained, or is not attached because it has another
+                name or cookie. cluster-host status prints the reason.
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="ClusterHostNotReady",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{instance="a"}', value: 1 }
+
+  # Two old daemons, which are upgraded after ten minutes.
+  - interval: 1m
+    input_series:
+      - { series: 'cluster_old_daemons{job="cluster-host",instance="a"}', values: "2x10 0x10" }
+      - { series: 'cluster_old_daemons{job="cluster-host",instance="b"}', values: "0x20" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="ClusterOldDaemon",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{instance="a"}', value: 1 }
+      - expr: count(ALERTS{alertname="ClusterOldDaemon",alertstate="firing"})
+        eval_time: 12m
+        exp_samples: []
+
   # A service that fails, one whose instances leave, and one that only an isolated daemon has lost.
   - interval: 1m
     input_series:
