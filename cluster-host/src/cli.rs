@@ -42,15 +42,14 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use cluster_client::{Address, Client, Error as ClientError, ErrorKind, FilterError, Instance, Response};
+use cluster_client::{Address, Error as ClientError, ErrorKind, FilterError, Instance, Response};
 use cluster_loader::OwnOutput;
 use cluster_sdk::abi::PluginEntry;
 
-use self::machine::Selection;
 use crate::{
     cli::logging::{LogFormat, LogLevel},
     clock,
-    net::{CredentialFileError, CredentialFiles, ListenAddress},
+    net::{CredentialFileError, ListenAddress},
     text::prefixed,
 };
 
@@ -180,30 +179,6 @@ struct ApiArgs {
     /// Private key of the client certificate (PEM)
     #[arg(long, value_name = "FILE", env = "CLUSTER_HOST_KEY", hide_env_values = true, requires = "cert")]
     key: Option<PathBuf>,
-}
-
-impl ApiArgs {
-    /// Creates a client for the selected daemon.
-    async fn client(&self) -> Result<Client, CommandError> {
-        Ok(self.client_or(None).await?)
-    }
-
-    /// Creates a client for `--api`, or else for `fallback`, or else for the default socket.
-    async fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
-        let Self { address, instance, token_file, ca, cert, key } = self.clone();
-        let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
-        let selection = if address.is_some() {
-            instance.map_or(Selection::Daemon(None), Selection::Service)
-        } else {
-            machine::resolve(instance.as_ref()).await
-        };
-
-        let client = files.client(address.or(fallback), selection.daemon())?;
-        Ok(match selection {
-            Selection::Service(service) => client.with_instance(service),
-            Selection::Daemon(_) => client,
-        })
-    }
 }
 
 /// A command's exit code. Scripts rely on these values.

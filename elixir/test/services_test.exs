@@ -9,6 +9,12 @@ defmodule ServicesTest do
 
   # Starts the daemon of an instance of `web`, which could be written in any language.
   defp start_web(directory, port, zone) do
+    start_daemon(directory, port, """
+    node = { name = "web-#{port}@127.0.0.1", service = "web", addresses = ["127.0.0.1:#{port}"], attributes.zone = "#{zone}" }
+    """)
+  end
+
+  defp start_daemon(directory, port, nodes) do
     socket = Path.join(System.tmp_dir!(), "web-#{System.unique_integer([:positive])}.sock")
     config = Path.join(directory, "web-#{port}.toml")
 
@@ -16,7 +22,7 @@ defmodule ServicesTest do
     cluster = "mixed"
     secret = "#{@cluster[:secret]}"
     seeds = ["127.0.0.1"]
-    node = { name = "web-#{port}@127.0.0.1", service = "web", addresses = ["127.0.0.1:#{port}"], attributes.zone = "#{zone}" }
+    #{nodes}
     """)
 
     arguments = ~w(run --log-level off --listen unix:#{socket} --config) ++ [config]
@@ -127,6 +133,20 @@ defmodule ServicesTest do
 
     {seen, _} = call(a, Code, :eval_string, [code, [program: program(), socket: near.socket]])
     assert seen == ["127.0.0.1:8001", "127.0.0.1:8002"]
+  end
+
+  test "another daemon's services are endpoints, and any node can have named ports", %{tmp_dir: directory} do
+    a = start_clustered("a", @cluster ++ [node: [service: "shop", ports: [metrics: 9200]]])
+
+    start_daemon(directory, 8001, """
+    services.web = { interface = "lo", port = 8001, ports.metrics = 9101 }
+    services.web-2 = { interface = "lo", service = "web", port = 8002 }
+    """)
+
+    wait_for_endpoints(a, "web", [8001, 8002])
+    wait_for_endpoints(a, "web", [port: :metrics], [9101])
+    wait_for_endpoints(a, "shop", [port: "metrics"], [9200])
+    assert others(a) == []
   end
 
   test "without its daemon, a node has stale endpoints and knows no role", %{tmp_dir: directory} do

@@ -4,5 +4,6 @@ mod holds;
 mod install;
 mod machine;
 mod manifests;
+mod services;
 mod short_form;
 mod system_files;

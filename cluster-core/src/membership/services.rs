@@ -80,7 +80,7 @@ impl Membership {
 
     /// Returns the topologies in which a node announces itself, through seeds, gossip or a registry.
     fn announcing(&self, node: &NodeName) -> Vec<TopologyName> {
-        let announcing = self.topologies.values().filter(|topology| topology.spec.has_heartbeats);
+        let announcing = self.topologies.values().filter(|topology| topology.spec.has_heartbeats());
         let with_node = announcing.filter(|topology| self.is_local(node) || topology.get(node).is_some());
         with_node.map(|topology| topology.spec.name.clone()).collect()
     }

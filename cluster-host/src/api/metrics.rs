@@ -71,7 +71,11 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
     let resident = resident_bytes().map(|bytes| ([], float(bytes)));
     metrics.gauge("process_resident_memory_bytes", "Resident memory of cluster-host.", resident);
     let is_ready = backend.ready().is_ok();
-    metrics.single_gauge("cluster_ready", "1 if cluster-host is ready, as in /ready.", is_ready);
+    let help = "1 if cluster-host is ready, as in /ready.";
+    match backend.node() {
+        Some(node) => metrics.gauge("cluster_ready", help, [([("node", node.as_str())], is_ready)]),
+        None => metrics.single_gauge("cluster_ready", help, is_ready),
+    }
     metrics.counter_by(
         "cluster_reloads_total",
         "Reloads of the configuration and the plugins, by result.",

@@ -236,8 +236,8 @@ async fn forget(
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let name = node_name(name)?;
-    let is_local =
-        state.backend.log().snapshot().1.members.get(&name).is_some_and(|member| member.is_local());
+    let is_local = state.backend.node().is_some_and(|local| local == name)
+        || state.backend.log().snapshot().1.members.get(&name).is_some_and(|member| member.is_local());
     let forgotten = state.backend.forget(name.clone()).await.ok_or_else(|| unknown_node(&name))?;
     if !forgotten.removed_from.is_empty() {
         respond_json(&forgotten)

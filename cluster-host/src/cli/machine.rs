@@ -17,10 +17,11 @@ use nix::unistd::Uid;
 
 pub(super) use self::process::{DaemonProcess, is_same_file};
 use super::{ApiArgs, CommandError, daemon_user::DaemonUser, filter::overview, print_error};
-use crate::io::permissions::{Exposure, RootGroup, check_owner, check_protected};
 use crate::{
     clock,
     config::{DAEMON_SERVICE, system_file},
+    io::permissions::{Exposure, RootGroup, check_owner, check_protected},
+    net::{CredentialFileError, CredentialFiles},
     text::{joined, prefixed},
 };
 
@@ -184,6 +185,28 @@ impl LocalDaemon {
 }
 
 impl ApiArgs {
+    /// Creates a client for the selected daemon.
+    pub(super) async fn client(&self) -> Result<Client, CommandError> {
+        Ok(self.client_or(None).await?)
+    }
+
+    /// Creates a client for `--api`, or else for `fallback`, or else for the default socket.
+    pub(super) async fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
+        let Self { address, instance, token_file, ca, cert, key } = self.clone();
+        let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
+        let selection = if address.is_some() {
+            instance.map_or(Selection::Daemon(None), Selection::Service)
+        } else {
+            resolve(instance.as_ref()).await
+        };
+
+        let client = files.client(address.or(fallback), selection.daemon())?;
+        Ok(match selection {
+            Selection::Service(service) => client.with_instance(service),
+            Selection::Daemon(_) => client,
+        })
+    }
+
     /// Whether the command line names one daemon.
     pub(super) fn selects_one(&self) -> bool {
         self.address.is_some() || self.instance.is_some()

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_client::{EventMessage, Message, Resync, Topology, Update};
+use cluster_client::{Client, EventMessage, Message, Resync, Topology, Update};
 use cluster_core::{ConnectionState, Event, EventKind, Explanation, Health, Member, MemberState, Reason};
 use expect_test::expect;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

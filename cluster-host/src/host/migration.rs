@@ -39,7 +39,7 @@ pub(super) fn import(
 
     let mut members = Vec::new();
     for (table, node) in &desired.services {
-        holds.import(table, &config.cluster, None, &node.hold_name());
+        holds.import(table, &config.cluster, None, &node.hold_name(Some(table)));
 
         // The former journal stays, for a rollback. Once this daemon has saved the service, its own state is the newer one.
         if saved.and_then(|saved| saved.members.get(&node.name)).is_some_and(|member| member.is_local()) {
@@ -51,7 +51,7 @@ pub(super) fn import(
         let Some((member, is_same_boot)) = former_node(&directory, config) else { continue };
 
         info!(node = %member.name, directory = %directory.display(), "service taken over from its own daemon");
-        import_saved_hold(&member, node.hold_name(), holds);
+        import_saved_hold(&member, node.hold_name(Some(table)), holds);
         members.extend(is_same_boot.then_some(member));
     }
     members
@@ -72,7 +72,7 @@ fn import_own_hold(
         (None, Some(member)) => (&member.name, None, &[][..]),
         (None, None) => return,
     };
-    let hold = HoldName::of_node(name, service, addresses);
+    let hold = HoldName::of_node(name, service, None, addresses);
 
     let owner = paths.former_hold_owner.as_deref().or(service).unwrap_or_else(|| name.basename());
     holds.import(owner, &config.cluster, config.state.directory.as_deref(), &hold);

@@ -149,21 +149,28 @@ impl HoldFiles {
     /// Keeps the nodes held through a reload. One whose service or port changes gets a hold under its new name, and a new
     /// service gets the one that its own daemon had. Returns the holds to cancel once the reload has been applied.
     pub(crate) async fn carry_over(&self, old: &DesiredState, new: &DesiredState) -> Vec<HoldName> {
+        let names = |state: &DesiredState| {
+            let own = state.node.iter().map(|node| (None, node.hold_name(None)));
+            let services = state
+                .services
+                .iter()
+                .map(|(table, node)| (Some(Arc::clone(table)), node.hold_name(Some(table))));
+            BTreeMap::from_iter(own.chain(services))
+        };
+        let (before, after) = (names(old), names(new));
+
         let mut outdated = Vec::new();
-        let services = new.services.iter().filter_map(|(name, node)| Some((old.services.get(name)?, node)));
-        for (old, new) in old.node.as_ref().zip(new.node.as_ref()).into_iter().chain(services) {
-            if let Some(reason) = self.reason(&old.hold_name()).filter(|_| old.hold_name() != new.hold_name())
-            {
-                self.set(new.hold_name(), Some(reason));
-                outdated.push(old.hold_name());
+        for (table, name) in &after {
+            let former = before.get(table).filter(|former| *former != name);
+            if let Some((former, reason)) = former.and_then(|it| Some((it, self.reason(it)?))) {
+                self.set(name.clone(), Some(reason));
+                outdated.push(former.clone());
             }
         }
-        outdated.retain(|name| {
-            new.node.iter().chain(new.services.values()).all(|node| node.hold_name() != *name)
-        });
+        outdated.retain(|former| after.values().all(|name| name != former));
 
-        let added = new.services.iter().filter(|(name, _)| !old.services.contains_key(*name));
-        let added = Vec::from_iter(added.map(|(name, node)| (name.to_string(), node.hold_name())));
+        let added = after.into_iter().filter(|(table, _)| !before.contains_key(table));
+        let added = Vec::from_iter(added.filter_map(|(table, name)| Some((table?, name))));
         if !added.is_empty() {
             let (files, cluster) = (self.clone(), new.cluster.clone());
             let import =

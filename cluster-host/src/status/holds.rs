@@ -27,7 +27,12 @@ pub(crate) fn hold_name(node: &Member) -> HoldName {
     let has_own_service =
         origins.is_none_or(|it| it.own_attributes.iter().any(|key| key == SERVICE_ATTRIBUTE));
     let service = if has_own_service { node.attributes.get(SERVICE_ATTRIBUTE) } else { None };
-    HoldName::of_node(&node.name, service, origins.map_or(&node.addresses, |it| &it.own_addresses))
+    HoldName::of_node(
+        &node.name,
+        service,
+        node.evidence.instance.as_deref(),
+        origins.map_or(&node.addresses, |it| &it.own_addresses),
+    )
 }
 
 /// Returns a warning for each of the three that applies. All daemons have the same one about their machine.

@@ -239,11 +239,12 @@ impl DesiredState {
 }
 
 impl DesiredNode {
-    /// Returns the name of the node's own hold.
-    pub fn hold_name(&self) -> HoldName {
+    /// Returns the name of the node's own hold. `table` is its key in [`DesiredState::services`], if it has one.
+    pub fn hold_name(&self, table: Option<&str>) -> HoldName {
         HoldName::of_node(
             &self.name,
             self.attributes.get(SERVICE_ATTRIBUTE).map(String::as_str),
+            table,
             &self.addresses,
         )
     }

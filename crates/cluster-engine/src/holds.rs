@@ -16,22 +16,28 @@ pub type Holds = BTreeMap<HoldName, String>;
 pub enum HoldName {
     /// All of the machine's nodes.
     Machine,
-    /// One instance. Its node's basename stands in for a service or a port that it doesn't have.
+    /// One instance.
     Instance {
-        /// Its service, in lower case.
+        /// Its service, or else its node's basename, in lower case.
         service: String,
-        /// Its port.
+        /// Its port. Without one, it's known by the name of its table, or else by its service again.
         port: String,
     },
 }
 
 impl HoldName {
-    /// Returns the name of a node's own hold.
-    pub fn of_node(name: &NodeName, service: Option<&str>, addresses: &[String]) -> Self {
+    /// Returns the name of a node's own hold. `table` is its key among the daemon's services, if it's one of those.
+    pub fn of_node(
+        name: &NodeName,
+        service: Option<&str>,
+        table: Option<&str>,
+        addresses: &[String],
+    ) -> Self {
+        let service = service.unwrap_or_else(|| name.basename());
         let port = addresses.iter().find_map(|address| host_and_port(address).1);
         Self::Instance {
-            service: part(service.unwrap_or_else(|| name.basename())),
-            port: port.map_or_else(|| part(name.basename()), |port| port.to_string()),
+            service: part(service),
+            port: port.map_or_else(|| part(table.unwrap_or(service)), |port| port.to_string()),
         }
     }
 
@@ -67,14 +73,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_is_named_after_the_service_and_the_port_or_else_the_basename() {
-        for (node, service, address, expected) in [
-            ("web-2@10.0.0.1", Some("Web"), "10.0.0.1:8081", "hold.web.8081"),
-            ("worker-1@10.0.0.1", Some("worker"), "10.0.0.1", "hold.worker.worker-1"),
-            ("app@10.0.0.1", None, "[fd00::1]:4000", "hold.app.4000"),
-            ("my.app@10.0.0.1", None, "10.0.0.1", "hold.my_app.my_app"),
+    fn a_hold_is_named_after_the_service_and_the_port_or_else_its_table() {
+        for (node, service, table, address, expected) in [
+            ("web-2@10.0.0.1", Some("Web"), Some("web-2"), "10.0.0.1:8081", "hold.web.8081"),
+            ("any@10.0.0.1", Some("worker"), Some("worker-1"), "10.0.0.1", "hold.worker.worker-1"),
+            ("any@10.0.0.1", Some("worker"), None, "10.0.0.1", "hold.worker.worker"),
+            ("app@10.0.0.1", None, None, "[fd00::1]:4000", "hold.app.4000"),
+            ("my.app@10.0.0.1", None, None, "10.0.0.1", "hold.my_app.my_app"),
         ] {
-            let name = HoldName::of_node(&node.parse().unwrap(), service, &[address.to_owned()]);
+            let name = HoldName::of_node(&node.parse().unwrap(), service, table, &[address.to_owned()]);
             assert_eq!(name.to_string(), expected);
             assert_eq!(HoldName::parse(expected), Some(name));
         }

@@ -25,7 +25,9 @@ fn wait_response(host: &Host, port: u16, path: &str, status: u16, part: &str) {
     let what = format!("{path} to respond with {status} {part}");
     host.wait_for(&what, || {
         let (actual, body) = probe(port, path, DEADLINE)?;
-        assert!(!body.contains('@') && !body.contains("127.0.0.1"), "{body}");
+        // The daemon's own nodes are the only ones that its metrics name.
+        let rest = body.replace(&format!("node=\"{ALICE}\""), "");
+        assert!(!rest.contains('@') && !rest.contains("127.0.0.1"), "{body}");
         (actual == status && body.contains(part)).then_some(())
     });
 }
@@ -76,7 +78,7 @@ fn is_not_ready_without_the_local_erlang_node() {
     let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), env, ..Launch::default() });
     wait_response(&host, port, "/healthz", 200, "ok");
     wait_response(&host, port, "/ready", 503, "the local node is not up yet");
-    wait_response(&host, port, "/metrics", 200, "\ncluster_local_node_up 0\n");
+    wait_response(&host, port, "/metrics", 200, "\ncluster_local_node_up{node=\"alice@127.0.0.1\"} 0\n");
 }
 
 /// A daemon that was ready stays ready if a later discovery fails.

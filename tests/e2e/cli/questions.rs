@@ -144,7 +144,7 @@ fn a_hold_names_the_members_on_the_machine_that_still_serve() {
     warming.set_ready(false);
     site.wait_endpoints("", &["127.0.0.1:1"]);
     let (code, text) = site.ask("hold");
-    assert!(code == Some(0) && !text.contains("this machine is held"), "{text}");
+    assert!(code == Some(1) && !text.contains("this machine is held"), "{text}");
     let (held, serving) = text.split_once("still serving:").unwrap();
     assert!(held.contains(&format!("{DAEMON} is leaving")), "{text}");
     assert!(serving.contains("embedded@127.0.0.1: ") && serving.contains("set_draining"), "{text}");

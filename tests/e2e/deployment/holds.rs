@@ -1,11 +1,11 @@
-//! Holds and drains. One test runs random commands on a machine with real daemons, and compares who serves with a model of
+//! Holds and drains. One test runs random commands on a machine with a real daemon, and compares who serves with a model of
 //! three flags.
 
 use std::{
+    collections::BTreeSet,
     fmt::Write as _,
     fs::{self, DirBuilder},
     os::unix::fs::DirBuilderExt as _,
-    path::PathBuf,
 };
 
 use rustix::process::Signal;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use test_support::{
     Process,
     http::{Client, Request},
-    random, read_released, tied, wait_for, write_file,
+    random, read_released, tied, write_file,
 };
 
 use crate::harness::{
@@ -26,12 +26,14 @@ use crate::harness::{
 const STEPS: usize = 120;
 const COMMON: &str = "cluster = 'holds'\nsecret = 'the secret of the tests'\nseeds = ['10.77.0.2']\n";
 const CONFIG: &str = "/run/cluster.toml";
+const SOCKET: &str = "/run/cluster-host.sock";
 const BOOT_ID: &str = "/run/boot-id";
 /// The first is in `[node]`. The others get their tables during the test.
 const SERVICES: [&str; 5] = ["web", "api", "exporter", "logs", "jobs"];
 
 struct Machine<'a> {
     lab: &'a Lab,
+    daemon: Option<Process>,
     is_held: bool,
     services: Vec<Service>,
     boots: usize,
@@ -41,7 +43,6 @@ struct Machine<'a> {
 
 #[derive(Default)]
 struct Service {
-    daemon: Option<Process>,
     is_held: bool,
     is_drained: bool,
 }
@@ -59,8 +60,10 @@ fn long_a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
             ..Launch::default()
         });
 
-        let mut machine = Machine { lab, is_held: false, services: Vec::new(), boots: 0, place: 0 };
-        machine.add_table();
+        let services = vec![Service::default()];
+        let mut machine = Machine { lab, daemon: None, is_held: false, services, boots: 0, place: 0 };
+        machine.write_config();
+        machine.start();
         let mut random = random();
         for _ in 0..STEPS {
             machine.take_step(&mut random);
@@ -164,7 +167,7 @@ fn a_services_hold_lasts_until_it_is_cancelled_whatever_its_name_and_journal() {
     }
     fs::write(home.path().join("cluster-host/default-db@10.0.0.1/journal"), "damaged").unwrap();
     assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), "backup");
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "cluster = 'staging'", &home)), Value::Null);
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "cluster = 'staging'", &home)), "backup");
 
     // The journals under the other names still show the node as held.
     set_hold(db("new@h", "", &home), None);
@@ -172,23 +175,21 @@ fn a_services_hold_lasts_until_it_is_cancelled_whatever_its_name_and_journal() {
 }
 
 #[test]
-fn a_services_hold_is_in_its_configured_state_directory() {
-    let [volume, first_home, second_home] = [(); 3].map(|()| private_directory());
-    let more = format!("state.directory = {:?}", volume.path());
-    set_hold(db("db@10.0.0.1", &more, &first_home), Some("backup"));
-    assert_eq!(hold_at_start(db("db@10.0.0.7", &more, &second_home)), "backup");
-}
+fn a_hold_file_of_the_last_release_carries_over_once() {
+    for is_in_configured_directory in [false, true] {
+        let [volume, home] = [(); 2].map(|()| private_directory());
+        let more = format!("state.directory = {:?}", volume.path());
+        let machine = home.path().join("cluster-host");
+        DirBuilder::new().mode(0o700).create(&machine).unwrap();
+        let directory = if is_in_configured_directory { volume.path() } else { &machine };
+        fs::write(directory.join("db@default.hold"), "backup\n").unwrap();
 
-#[test]
-fn a_services_hold_moves_into_a_state_directory_that_is_configured_later() {
-    let [volume, home] = [(); 2].map(|()| private_directory());
-    let more = format!("state.directory = {:?}", volume.path());
-    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
-    for _ in 0..2 {
-        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
+        for _ in 0..2 {
+            assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
+        }
+        set_hold(db("db@10.0.0.1", &more, &home), None);
+        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), Value::Null);
     }
-    set_hold(db("db@10.0.0.1", &more, &home), None);
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
 }
 
 #[test]
@@ -212,7 +213,6 @@ impl Machine<'_> {
         let is_set = random.bool();
 
         match random.u8(..18) {
-            _ if self.services[index].daemon.is_none() => self.start(index),
             0..4 => {
                 self.is_held = is_set;
                 self.change("hold", is_set, None);
@@ -226,15 +226,11 @@ impl Machine<'_> {
                 self.services[index].is_drained = is_set;
                 self.change(&format!("drain --instance {name}"), is_set, Some(index));
             }
-            10..12 => self.stop(index, Signal::TERM),
+            10..12 => self.restart(Signal::TERM),
             12 => self.reboot(),
             13 => self.move_elsewhere(),
-            14 if self.services.len() < SERVICES.len() => self.add_table(),
-            15 => self.hold_through_one_daemon(index, is_set),
-            _ => {
-                self.stop(index, Signal::KILL);
-                self.start(index);
-            }
+            14..16 if self.services.len() < SERVICES.len() => self.add_table(),
+            _ => self.restart(Signal::KILL),
         }
     }
 
@@ -247,7 +243,7 @@ impl Machine<'_> {
 
         let printed = run(&format!("{command} --cancel"));
         assert_eq!(printed.contains("hold --cancel"), self.is_held, "{printed}");
-        for index in self.running().filter(|index| only.is_none_or(|only| only == *index)) {
+        for index in (0..self.services.len()).filter(|index| only.is_none_or(|only| only == *index)) {
             let names =
                 |command| printed.contains(&format!("{command} --instance {} --cancel", SERVICES[index]));
             assert_eq!(names("hold"), self.services[index].is_held, "{printed}");
@@ -255,23 +251,10 @@ impl Machine<'_> {
         }
     }
 
-    /// Does what a client of the API does. The other daemons have to notice by themselves.
-    fn hold_through_one_daemon(&mut self, index: usize, is_set: bool) {
-        self.is_held = is_set;
-        run(&format!("hold --api {}{}", api(index), if is_set { "" } else { " --cancel" }));
-
-        for other in self.running() {
-            wait_for("the other daemons to follow", || {
-                let has_noticed = get(other, "/v1/holds")?["machine"].is_string() == is_set;
-                (has_noticed && is_up(other) == Some(self.serves(other))).then_some(())
-            });
-        }
-    }
-
     fn add_table(&mut self) {
         self.services.push(Service::default());
         self.write_config();
-        self.start(self.services.len() - 1);
+        run("reload");
     }
 
     fn write_config(&self) {
@@ -293,52 +276,46 @@ impl Machine<'_> {
 
     fn reboot(&mut self) {
         println!("rebooting at place {}", self.place);
-        for index in Vec::from_iter(self.running()) {
-            self.stop(index, Signal::QUIT);
-        }
+        self.stop(Signal::QUIT);
 
         self.boots += 1;
         fs::write(BOOT_ID, self.boots.to_string()).unwrap();
         self.write_config();
-        for index in 0..self.services.len() {
-            self.services[index].is_drained = false;
-            self.start(index);
+        for service in &mut self.services {
+            service.is_drained = false;
         }
+        self.start();
     }
 
-    fn start(&mut self, index: usize) {
-        let name = SERVICES[index];
-        println!("starting {name}");
+    fn restart(&mut self, signal: Signal) {
+        self.stop(signal);
+        self.start();
+    }
+
+    fn start(&mut self) {
         let starter = self.lab.starter(1);
         let mut command = tied(&starter[0]);
-        command.args(&starter[1..]).args([
-            env!("CARGO_BIN_EXE_cluster-host-bare"),
-            "run",
-            "--config",
-            CONFIG,
-        ]);
-        command.args(["--listen", &api(index)]);
-        if index > 0 {
-            command.args(["--instance", name]);
-        }
-        // This is what the systemd units get.
-        command.env("STATE_DIRECTORY", format!("/run/lib/cluster-host-machine:/run/lib/{name}"));
+        command.args(&starter[1..]).arg(env!("CARGO_BIN_EXE_cluster-host-bare"));
+        command.args(["run", "--config", CONFIG, "--listen", &format!("unix:{SOCKET}")]);
+        // This is what the systemd unit gets.
+        command.env("STATE_DIRECTORY", "/run/lib/cluster-host-machine:/run/lib/cluster-host");
 
         let daemon = Process::start(&mut command);
-        let was_up = daemon.wait_for("its first answer", || is_up(index));
-        self.services[index].daemon = Some(daemon);
-        assert_eq!(was_up, self.serves(index), "{name} at its start");
+        let at_start = daemon.wait_for("its first answer", up_services);
+        self.daemon = Some(daemon);
+        assert_eq!(at_start, self.serving(), "at the start");
     }
 
-    fn stop(&mut self, index: usize, signal: Signal) {
-        println!("stopping {} with {signal:?}", SERVICES[index]);
-        let daemon = self.services[index].daemon.take().unwrap();
+    fn stop(&mut self, signal: Signal) {
+        println!("stopping with {signal:?}");
+        let daemon = self.daemon.take().unwrap();
         daemon.signal(signal);
         daemon.wait();
     }
 
-    fn running(&self) -> impl Iterator<Item = usize> {
-        (0..self.services.len()).filter(|index| self.services[*index].daemon.is_some())
+    fn serving(&self) -> BTreeSet<String> {
+        let indexes = (0..self.services.len()).filter(|index| self.serves(*index));
+        indexes.map(|index| SERVICES[index].to_owned()).collect()
     }
 
     /// The model.
@@ -348,9 +325,8 @@ impl Machine<'_> {
     }
 
     fn check(&self, watcher: &Host) {
-        for index in self.running() {
-            let name = SERVICES[index];
-            assert_eq!(is_up(index), Some(self.serves(index)), "{name}");
+        assert_eq!(up_services(), Some(self.serving()));
+        for (index, name) in SERVICES.iter().enumerate().take(self.services.len()) {
             watcher.wait_for(&format!("DNS to follow {name}"), || {
                 let is_listed = self.lab.within(2, || ask(8600, name)).contains(&format!("800{index}"));
                 (is_listed == self.serves(index)).then_some(())
@@ -359,28 +335,11 @@ impl Machine<'_> {
     }
 }
 
-/// Returns a service's default socket.
-fn socket(index: usize) -> PathBuf {
-    match index {
-        0 => "/run/cluster-host.sock".into(),
-        _ => format!("/run/cluster-host@{}.sock", SERVICES[index]).into(),
-    }
-}
-
-fn api(index: usize) -> String {
-    format!("unix:{}", socket(index).display())
-}
-
-/// Returns the JSON at a path of a service's daemon, if that answers.
-fn get(index: usize, path: &str) -> Option<Value> {
-    serde_json::from_str(Client::socket(socket(index)).get(path).ok()?.body()).ok()
-}
-
-/// Returns whether a service is up according to its own daemon.
-fn is_up(index: usize) -> Option<bool> {
-    let list = get(index, "/v1/members")?;
-    let node = list["members"].as_array()?.iter().find(|member| member["self"] == true)?;
-    Some(node["state"] == "up")
+/// Returns the services that are up according to their daemon, if that answers.
+fn up_services() -> Option<BTreeSet<String>> {
+    let list: Value = serde_json::from_str(Client::socket(SOCKET).get("/v1/members").ok()?.body()).ok()?;
+    let up = list["members"].as_array()?.iter().filter(|member| member["state"] == "up");
+    up.map(|member| Some(member["attributes"]["service"].as_str()?.to_owned())).collect()
 }
 
 /// Runs a command that must succeed, and returns its output.

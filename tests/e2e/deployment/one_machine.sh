@@ -21,7 +21,6 @@ await() {
 # CODE COMMAND...
 exits() { local code=0; "${@:2}" &> last.log || code=$?; ((code == $1)); }
 leaving() { cluster-host members --state leaving | grep -o '^[a-z]*@' | tr -d '\n'; echo .; }
-start() { cluster-host run --config cluster.toml --instance "$1" 2>> "$1.log" & }
 
 cluster-host keygen secret > /dev/null
 cat > cluster.toml <<'EOF'
@@ -36,17 +35,16 @@ services.exporter = { port = 9100, interface = "lo", check.exec = ["test", "-e",
 EOF
 prints 'ok: 1 topology, services: api, exporter' cluster-host check --config cluster.toml
 
-# `check` validates each table, and refuses what can't be shared.
+# `check` validates each table.
 refused() { sed "$1" cluster.toml > bad.toml; prints "$2" cluster-host check --config bad.toml; exits 1 cluster-host check --config bad.toml; }
 refused 's/9100/"x"/' 'bad.toml:8: services.exporter.port: '
 refused 's/9100/8080/' 'services.exporter: has the same name or port as web@127.0.0.1'
 refused 's/services.api/services.web/' 'web is the service in \[node\]'
-refused '$a failure_detector.advertise = "10.0.0.5:21000"' "advertise: can't be shared"
 
-# The address for DNS comes late, and only the unnamed daemon listens there.
-cluster-host run --config cluster.toml 2> web.log &
-start api
-await 'warn  exporter: .*\n +run .cluster-host run --config /run/home/cluster.toml --instance exporter' cluster-host status
+# The address for DNS comes late.
+touch daemon.log
+JOURNAL_STREAM=$(stat -c %d:%i daemon.log) cluster-host run --config cluster.toml 2>> daemon.log &
+daemon=$!
 await "doesn't have the address 172.17.0.1" cluster-host status
 ip address add 172.17.0.1/16 dev lo label lo:1
 await '8081' python3 -c 'import socket
@@ -55,22 +53,19 @@ client = socket.socket(type=socket.SOCK_DGRAM); client.settimeout(1); client.sen
 print(8081 if (8081).to_bytes(2, "big") in client.recv(999) else "none")'
 ip address delete 172.17.0.1/16 dev lo
 
-# A hold doesn't need every daemon to run, and `status` shows it once.
-cluster-host hold --reason disk
-await '^api@web@\.' leaving
-exits 1 cluster-host status
-test "$(grep -cE 'held|draining|not up:' last.log)" = 1
-cluster-host hold --cancel
-prints 'can select: web, api' cluster-host members --instance exporter
-
 # The journal gets priorities, and a check that has never passed.
-touch exporter.log
-JOURNAL_STREAM=$(stat -c %d:%i exporter.log) start exporter
-exporter=$!
-await '\n<4>libcluster\S+ node is not up reason="its check fails' cat exporter.log
+await '\n<4>libcluster\S+ node is not up .*its check fails' cat daemon.log
 await 'exporter@127.0.0.1' curl --silent 'http://127.0.0.1:4444/v1/prometheus/targets?service=exporter'
 touch alive
 await 'this node: web\S+ is up\nthis node: api\S+ is up\nthis node: exporter\S+ is up' cluster-host status
+
+# `status` shows a hold once.
+cluster-host hold --reason disk
+await '^api@exporter@web@\.' leaving
+exits 1 cluster-host status
+test "$(grep -cE 'held|draining|not up:' last.log)" = 1
+cluster-host hold --cancel
+prints 'can select: web, api, exporter' cluster-host drain --instance exprter
 
 prints "can't change at run time" cluster-host attributes service=db
 
@@ -78,32 +73,27 @@ prints "can't change at run time" cluster-host attributes service=db
 cp cluster.toml good.toml
 sed -i 's/9100/"x"/; s/port = "${API_PORT:-8081}"/port = 8082/' cluster.toml
 await '127.0.0.1:8082' cluster-host services api
-exits 2 cluster-host reload
+exits 1 cluster-host reload
 prints 'services.exporter.port' cluster-host doctor
 : > cluster.toml
-exits 2 cluster-host reload --instance exporter
+exits 2 cluster-host reload
+prints '127.0.0.1:9100' cluster-host services exporter
 
-# Every daemon that needs a restart is named.
 sed 's/production/staging/' good.toml > cluster.toml
-units='(?s)restart cluster-host[^@].*restart cluster-host@api.*restart cluster-host@exporter'
-prints "$units" cluster-host reload
-prints "$units" cluster-host status
+prints 'restart' cluster-host reload
 
-# A daemon whose table is removed refuses the reload, and carries on once it's back.
+# A removed table takes its node with it.
 sed '/^services.exporter/d' good.toml > cluster.toml
-prints 'stop and disable cluster-host@exporter' cluster-host reload
-prints 'stop and disable cluster-host@exporter' cluster-host status
-cp good.toml cluster.toml
-cluster-host reload --instance exporter
+cluster-host reload
+await '^(?s)(?!.*exporter@).*api@' cluster-host members
 
 # A daemon that hangs may keep its old settings, so a deploy script must not carry on.
-kill -STOP $exporter
+kill -STOP $daemon
 exits 3 cluster-host reload
-grep --quiet 'cluster-host@exporter' last.log
-kill -CONT $exporter
-kill $exporter && wait $exporter
-sed -i '/^services.exporter/d' cluster.toml
-exits 2 cluster-host run --config cluster.toml --instance exporter
+kill -CONT $daemon
+
+# A table has no daemon of its own.
+exits 2 cluster-host run --config cluster.toml --instance api
 
 # A hold that can't be saved takes effect, but fails.
 mount -t tmpfs -o ro none .local
@@ -114,8 +104,8 @@ cluster-host hold --cancel
 umount --lazy .local
 
 # Without `[node]`, the commands refuse to guess.
-kill %1 && wait %1
+kill $daemon && wait $daemon
 sed -i '/^node/d' cluster.toml
 cluster-host run --config cluster.toml 2> watcher.log &
-await 'has no node; .*can select: api' cluster-host drain
+await '--instance.*api' cluster-host drain
 exits 2 cluster-host attributes tags=canary

@@ -119,12 +119,14 @@ fn long_the_unit_is_valid_and_well_protected() {
 }
 
 #[test]
-fn the_unit_for_further_services_differs_only_in_its_paths() {
+fn the_unit_for_further_daemons_differs_only_in_its_paths() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
     let template = read("deploy/systemd/cluster-host@.service");
-    let comment = template.lines().find(|line| line.contains("[services.%i]")).unwrap();
-    let template = template
-        .replace(&format!("{comment}\n"), "")
-        .replace("--instance %i", "--config /etc/cluster-host/cluster.toml");
+    let template = String::from_iter(
+        template
+            .split_inclusive('\n')
+            .filter(|line| !line.contains("%i.toml") && !line.starts_with("# cluster-host.service")),
+    );
+    let template = template.replace("--instance %i", "--config /etc/cluster-host/cluster.toml");
     assert_eq!(template.replace("@%i", "").replace(", for %i", ""), read(UNIT));
 }

@@ -252,6 +252,7 @@ impl Rules {
             let is_hearsay = topology == GOSSIP && heartbeat.is_none() && (is_unknown || is_kept);
             assert!(
                 has_left
+                    || before.is_local() && !before.is_self
                     || is_hearsay
                     || self.step.has_exclusion
                     || (is_dead && silence >= Duration::from_hours(1)),

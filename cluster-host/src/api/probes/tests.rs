@@ -92,7 +92,7 @@ async fn ready_returns_503_with_the_conditions_that_do_not_hold() {
         let detail = "not ready: the local node is not up yet; 0 of at least 2 members are up";
         assert!(body.contains(detail) && !body.contains('@'), "{body}");
         let (_, metrics) = request(address, &get("/metrics")).await;
-        assert!(metrics.contains("\ncluster_ready 0\n"), "{metrics}");
+        assert!(metrics.contains("\ncluster_ready{node=\"a@h\"} 0\n"), "{metrics}");
     })
     .await;
 }

@@ -62,6 +62,8 @@ pub(crate) struct LocalNodeTracker {
     /// The node as plugins know it. The controller sets `interface`, `detector_port` and `monitored` directly, since
     /// nothing here depends on them.
     pub(super) local: LocalNode,
+    /// The node's key among the daemon's services, if it's one of those.
+    pub(super) table: Option<Arc<str>>,
     /// See [`DesiredState::takes_erlang`](crate::DesiredState::takes_erlang).
     pub(super) takes_erlang: bool,
     /// The health check that is running, and the role checks. The controller starts and stops them.
@@ -122,7 +124,12 @@ impl LocalNodeTracker {
     /// Returns the name of the node's own hold, once the node's name is known.
     pub(super) fn hold_name(&self) -> Option<HoldName> {
         let service = self.local.attributes.get(SERVICE_ATTRIBUTE).map(String::as_str);
-        Some(HoldName::of_node(self.local.name.as_ref()?, service, &self.local.addresses))
+        Some(HoldName::of_node(
+            self.local.name.as_ref()?,
+            service,
+            self.table.as_deref(),
+            &self.local.addresses,
+        ))
     }
 
     /// Picks the holds that cover the node.

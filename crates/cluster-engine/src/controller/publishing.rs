@@ -1,36 +1,11 @@
 //! Passes the changes of the local nodes on to the membership, the plugins and the other daemons.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use cluster_core::{Now, membership::OwnService};
 
 use super::{Controller, Output, instance::SupervisedInstance, local_node::LocalNodeTracker};
 use crate::local_id::LocalId;
-
-/// How long a daemon with services waits for its nodes' first check results before it answers the other daemons. They give
-/// a restart 4 s, so waiting for one slow check would take down all the services.
-const FIRST_RESULTS_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// What the other daemons have yet to hear.
-#[derive(Debug)]
-pub(super) struct Announcement {
-    /// Whether a service has changed since the failure detector last got the list.
-    pub(super) has_new_services: bool,
-    /// Until when the first announcement waits for results. `None` once it's out, and without services.
-    pub(super) waits_until: Option<Instant>,
-}
-
-impl Announcement {
-    pub(super) fn new(has_services: bool, now: Instant) -> Self {
-        Self {
-            has_new_services: has_services,
-            waits_until: has_services.then(|| now + FIRST_RESULTS_WAIT_MAX),
-        }
-    }
-}
 
 impl Controller {
     /// Publishes all local nodes, after something that concerns each of them.

@@ -32,6 +32,7 @@ impl Controller {
             let id = LocalId::Service(instance.clone());
             self.apply_checks(&id, node);
             if let Some(tracker) = self.ctx.tracker_mut(&id) {
+                tracker.table = Some(instance.clone());
                 tracker.set_attributes(&node.local_node());
                 tracker.follow_holds(&self.holds);
             }

@@ -123,7 +123,9 @@ impl Start {
                 Some(own) => self.is_same_boot().then_some(own),
                 None => self.node.former_nodes.iter().find(|member| member.name == node.name),
             };
-            services.insert(Arc::clone(instance), new_service(node, saved.map(AsRef::as_ref), now));
+            let mut tracker = new_service(node, saved.map(AsRef::as_ref), now);
+            tracker.table = Some(Arc::clone(instance));
+            services.insert(Arc::clone(instance), tracker);
         }
         services
     }

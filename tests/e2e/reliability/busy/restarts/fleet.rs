@@ -65,7 +65,7 @@ struct Site<'a> {
 
 struct Machine {
     daemon: Host,
-    exporter: Option<Host>,
+    has_exporter: bool,
     application: Option<Server>,
     is_healthy: Arc<AtomicBool>,
     is_drained: bool,
@@ -208,28 +208,23 @@ impl<'a> Fleet<'a> {
     }
 
     pub(super) fn stop_daemon(&self, machine: usize, stop: Stop) {
-        for daemon in self.machines[machine].daemons() {
-            match stop {
-                Stop::Clean => assert!(daemon.terminate().success()),
-                Stop::Abrupt => daemon.kill_once_saved(),
-            }
+        let daemon = &self.machines[machine].daemon;
+        match stop {
+            Stop::Clean => assert!(daemon.terminate().success()),
+            Stop::Abrupt => daemon.kill_once_saved(),
         }
     }
 
     pub(super) fn start_daemon(&mut self, machine: usize) {
-        let Machine { daemon, exporter, .. } = &mut self.machines[machine];
-        for daemon in exporter.iter_mut().chain([daemon]) {
-            daemon.restart_with_state();
-        }
+        self.machines[machine].daemon.restart_with_state();
     }
 
     pub(super) fn power_off(&mut self, machine: usize, stop: Stop) {
         if matches!(stop, Stop::Clean) {
             // The systemd unit sends this signal when the system shuts down.
-            for daemon in self.machines[machine].daemons() {
-                daemon.signal(Signal::QUIT);
-                assert!(daemon.wait_end().success());
-            }
+            let daemon = &self.machines[machine].daemon;
+            daemon.signal(Signal::QUIT);
+            assert!(daemon.wait_end().success());
         }
 
         self.site.lab.filter(self.site.host(machine), "drop");
@@ -288,7 +283,7 @@ impl<'a> Fleet<'a> {
         for observer in self.living() {
             self.machines[observer].daemon.wait(&what, |view| {
                 let exporter = view.members.get(&self.site.exporter(number));
-                machine.is_shown_by(view.members.get(&node)) && machine.has_exporter(exporter)
+                machine.is_shown_by(view.members.get(&node)) && machine.shows_exporter(exporter)
             });
         }
     }
@@ -365,27 +360,18 @@ impl Site<'_> {
 
         let config =
             if machine == WATCHER { self.watcher_config() } else { self.instance_config(machine, "first") };
-        let start = |socket: &str, env| {
-            let daemon = Host::start(Launch {
-                config: config.clone(),
-                plugins: self.lab.plugins().to_owned(),
-                starter: self.starter(machine),
-                env,
-                ..Launch::default()
-            });
-            symlink(daemon.socket(), format!("{}/{socket}", self.run_directory(machine))).unwrap();
-            daemon
-        };
-
         fs::create_dir(self.run_directory(machine)).unwrap();
-        let daemon = start("cluster-host.sock", Vec::new());
-        let instance = vec![("CLUSTER_HOST_INSTANCE".to_owned(), "exporter".to_owned())];
-        let exporter =
-            WITH_EXPORTER.contains(&machine).then(|| start("cluster-host@exporter.sock", instance));
+        let daemon = Host::start(Launch {
+            config,
+            plugins: self.lab.plugins().to_owned(),
+            starter: self.starter(machine),
+            ..Launch::default()
+        });
+        symlink(daemon.socket(), format!("{}/cluster-host.sock", self.run_directory(machine))).unwrap();
 
         Machine {
             daemon,
-            exporter,
+            has_exporter: WITH_EXPORTER.contains(&machine),
             application,
             is_healthy,
             is_drained: false,
@@ -499,17 +485,13 @@ impl Site<'_> {
 }
 
 impl Machine {
-    fn daemons(&self) -> impl Iterator<Item = &Host> {
-        self.exporter.iter().chain([&self.daemon])
-    }
-
     /// Whether the exporter follows the machine's hold, and nothing else.
-    fn has_exporter(&self, member: Option<&Value>) -> bool {
+    fn shows_exporter(&self, member: Option<&Value>) -> bool {
         match (self.fate, member) {
             (Fate::Living, Some(member)) => {
                 self.has_hold(member) && state(member) == if self.hold.is_some() { "leaving" } else { "up" }
             }
-            (Fate::Living, None) => self.exporter.is_none(),
+            (Fate::Living, None) => !self.has_exporter,
             (Fate::Destroyed, _) => member.is_none_or(is_dead),
             (Fate::Forgotten, _) => member.is_none(),
         }

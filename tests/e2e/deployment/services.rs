@@ -1,0 +1,213 @@
+//! One daemon runs a machine's services, which come from tables and from the files next to its config.
+
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
+};
+
+use hickory_proto::rr::RecordType;
+use serde_json::Value;
+use tempfile::TempDir;
+use test_support::{free_port, write_file};
+
+use crate::harness::{
+    dns::ask_name,
+    host::{Host, Launch, outcome, private_directory},
+};
+
+const DAEMON: &str = "cluster-host@127.0.0.1";
+const WEB: &str = "web@127.0.0.1";
+const SECOND: &str = "web-2@127.0.0.1";
+const WEB_TABLE: &str = "[services.web]\ninterface = 'lo'\nport = 8080\nports.metrics = 9100\n";
+const SECOND_FILE: &str = "interface = 'lo'\nservice = 'web'\nport = 8081\nports.metrics = 9101\n";
+
+/// Starts a daemon that is its own seed, and keeps its state in `home`.
+fn start(home: &TempDir, tables: &str) -> Host {
+    let port = free_port();
+    let common = format!(
+        "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1:{port}']\n\
+         failure_detector.port = {port}\n"
+    );
+    Host::start(Launch {
+        config: common + tables,
+        plugins: home.path().to_owned(),
+        env: vec![("XDG_STATE_HOME".to_owned(), home.path().display().to_string())],
+        ..Launch::default()
+    })
+}
+
+fn drop_in_directory(host: &Host) -> PathBuf {
+    let directory = host.config_file().with_extension("services");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory).unwrap();
+    directory
+}
+
+fn save(host: &Host, name: &str, text: &str) {
+    write_file(&drop_in_directory(host).join(name), text);
+}
+
+/// Starts a daemon with two instances of `web`, one from a table and one from a file.
+fn start_two(home: &TempDir, more: &str) -> Host {
+    let host = start(home, &format!("{more}\n{WEB_TABLE}"));
+    host.wait_up(&[DAEMON, WEB]);
+    save(&host, "web-2.toml", SECOND_FILE);
+    host.wait_up(&[DAEMON, SECOND, WEB]);
+    host
+}
+
+fn endpoints(host: &Host, query: &str) -> Vec<String> {
+    let answer = host.get(&format!("/v1/endpoints/{query}"));
+    let endpoints = answer["endpoints"].as_array().unwrap().iter();
+    let mut addresses = Vec::from_iter(endpoints.map(|it| it["address"].as_str().unwrap().to_owned()));
+    addresses.sort();
+    addresses
+}
+
+fn member(host: &Host, name: &str) -> Value {
+    host.get(&format!("/v1/members/{name}"))["member"].take()
+}
+
+#[track_caller]
+fn run(host: &Host, command: &str, expected_code: i32) -> String {
+    let (code, out, errors) = outcome(&host.cli(command));
+    assert_eq!(code, Some(expected_code), "{command}: {out}{errors}");
+    out + &errors
+}
+
+#[test]
+fn saving_editing_and_deleting_a_file_needs_no_restart() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+    assert_eq!(member(&host, SECOND)["attributes"]["daemon_node"], DAEMON);
+
+    save(&host, "web-2.toml", &SECOND_FILE.replace("8081", "8082"));
+    host.wait_for("the new port", || {
+        endpoints(&host, "web").contains(&"127.0.0.1:8082".to_owned()).then_some(())
+    });
+
+    fs::remove_dir_all(drop_in_directory(&host)).unwrap();
+    host.wait_up(&[DAEMON, WEB]);
+    host.check_members_match_events();
+}
+
+#[test]
+fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    for (name, text) in [
+        ("web-2.toml", "port = 8083\ncheck.http = \"/hea"),
+        ("typo.toml", "prot = 8097\n"),
+        ("empty.toml", ""),
+        ("clash.toml", "interface = 'lo'\nservice = 'web'\nport = 8080\n"),
+        (".hidden.toml", "interface = 'lo'\nport = 8098\n"),
+        ("backup.toml~", "interface = 'lo'\nport = 8099\n"),
+        ("api.toml", "\u{feff}interface = 'lo'\r\nport = 8090\r\n"),
+    ] {
+        save(&host, name, text);
+    }
+
+    let printed = run(&host, "reload", 1);
+    for name in ["web-2.toml", "typo.toml", "empty.toml", "clash.toml"] {
+        assert!(printed.contains(name), "{name}: {printed}");
+    }
+    assert!(run(&host, "status", 1).contains("typo.toml"));
+    host.wait_up(&["api@127.0.0.1", DAEMON, SECOND, WEB]);
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+}
+
+#[test]
+fn a_named_port_selects_the_instances_that_have_it() {
+    let (home, port) = (private_directory(), free_port());
+    let host = start_two(&home, &format!("dns.listen = '127.0.0.1:{port}'"));
+    save(&host, "web-3.toml", "interface = 'lo'\nservice = 'web'\nport = 8082\n");
+    run(&host, "reload", 0);
+
+    assert_eq!(endpoints(&host, "web").len(), 3);
+    assert_eq!(endpoints(&host, "web?port=metrics"), ["127.0.0.1:9100", "127.0.0.1:9101"]);
+    let targets = host.get("/v1/prometheus/targets?service=web&port=metrics").to_string();
+    assert!(
+        targets.contains(":9100") && targets.contains(":9101") && !targets.contains("web-3"),
+        "{targets}"
+    );
+
+    let ask = |name| ask_name(port, &format!("_web._tcp.service.{name}.port"), RecordType::SRV);
+    let records = ask("metrics");
+    assert!(records.contains("9100") && records.contains("9101") && !records.contains("8082"), "{records}");
+    assert!(ask("grpc").starts_with("NXDomain"), "{}", ask("grpc"));
+}
+
+#[test]
+fn each_instance_has_its_own_drain_and_attributes_which_outlast_a_crash() {
+    let home = private_directory();
+    let mut host = start_two(&home, "");
+    assert!(run(&host, "drain", 2).contains("web-2"), "the daemon's own node gets no requests");
+    run(&host, "drain --instance web-2", 0);
+    run(&host, "attributes --instance web version=2", 0);
+
+    host.kill();
+    host.restart_with_state();
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080"]);
+    assert_eq!(member(&host, WEB)["attributes"]["version"], "2");
+    run(&host, "ready --instance web", 0);
+    run(&host, "ready --instance web-2", 1);
+}
+
+#[test]
+fn a_hold_covers_one_instance_and_follows_it_to_a_new_name_or_port() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    run(&host, "hold --instance web-2 --reason profiling", 0);
+
+    let directory = drop_in_directory(&host);
+    fs::rename(directory.join("web-2.toml"), directory.join("web-b.toml")).unwrap();
+    for port in ["8081", "8085"] {
+        save(&host, "web-b.toml", &SECOND_FILE.replace("8081", port));
+        run(&host, "reload", 0);
+        assert_eq!(member(&host, "web-b@127.0.0.1")["attributes"]["maintenance"], "profiling");
+        assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080"]);
+    }
+
+    run(&host, "hold --instance web-b --cancel", 0);
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8085"]);
+}
+
+#[test]
+fn a_table_takes_over_what_its_own_daemon_has_saved() {
+    let home = private_directory();
+    for (service, port, command) in [("web", 8080, "drain"), ("api", 8090, "attributes version=2")] {
+        let former =
+            start(&home, &format!("node = {{ service = '{service}', port = {port}, interface = 'lo' }}"));
+        former.wait_up(&[format!("{service}@127.0.0.1")]);
+        run(&former, command, 0);
+        former.terminate();
+    }
+    fs::write(home.path().join("cluster-host/jobs@shop.hold"), "backup\n").unwrap();
+
+    let others = "services.api = { port = 8090, interface = 'lo' }\nservices.jobs.interface = 'lo'\n";
+    let mut host = start(&home, &format!("{others}{WEB_TABLE}"));
+    assert_eq!(member(&host, WEB)["state"], "leaving");
+    assert_eq!(member(&host, "api@127.0.0.1")["attributes"]["version"], "2");
+    assert_eq!(member(&host, "jobs@127.0.0.1")["attributes"]["maintenance"], "backup");
+
+    // That happens only once.
+    run(&host, "drain --instance web --cancel", 0);
+    run(&host, "hold --instance jobs --cancel", 0);
+    host.terminate();
+    host.restart_with_state();
+    host.wait_up(&["api@127.0.0.1", DAEMON, "jobs@127.0.0.1", WEB]);
+}
+
+#[test]
+fn a_daemon_runs_256_services_and_refuses_the_next() {
+    let home = private_directory();
+    let table =
+        |index: u16| format!("services.s{index} = {{ port = {}, interface = 'lo' }}\n", 20_000 + index);
+    let host = start(&home, &String::from_iter((0..256).map(table)));
+    host.wait("all services", |view| view.members.len() == 257);
+
+    save(&host, "more.toml", "interface = 'lo'\nport = 8080\n");
+    assert!(run(&host, "reload", 1).contains("256"));
+    assert_eq!(host.members()["members"].as_array().unwrap().len(), 257);
+}
