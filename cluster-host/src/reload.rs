@@ -445,7 +445,7 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
                 warn!(details = %warning, "configuration warning");
             }
             for error in &reloaded.service_errors {
-                warn!(details = %error, "configuration error; its service stays as it was");
+                warn!(details = %error, "configuration error; its service is neither added nor changed");
             }
             info!("reloaded: {reloaded}");
         }

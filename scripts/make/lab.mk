@@ -6,7 +6,7 @@ DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET
 
 define LIST_SUITES
 echo 'Run a suite with `make lab SUITE=NAME`, or several with SUITE="NAME NAME". Those in tests/lab take OPTIONS=--help.'; \
-awk -F ':.*#: ' '/^lab-[a-z-]+:.*#: / { printf "  %-20s %s\n", substr($$1, 5), $$2 }' $(MAKEFILE_LIST) | sort
+awk -F ':.*#: ' '/^lab-[a-z0-9-]+:.*#: / { printf "  %-20s %s\n", substr($$1, 5), $$2 }' $(MAKEFILE_LIST) | sort
 endef
 
 .PHONY: lab

@@ -24,7 +24,7 @@ expect Cargo.toml version "$version"
 expect plugins/strategy-ec2/Cargo.toml version "$version"
 expect Cargo.toml repository "$2"
 if ! grep -qE "^## ${version//./\\.} - [0-9]{4}-[0-9]{2}-[0-9]{2}$" CHANGELOG.md; then
-    echo "error: CHANGELOG.md: the release has no heading; replace \"## Unreleased\" with \"## $version - $(date +%F)\"" >&2
+    echo "error: CHANGELOG.md: the release has no heading; replace \"## $version (unreleased)\" with \"## $version - $(date +%F)\"" >&2
     status=1
 fi
 exit $status

@@ -68,7 +68,7 @@ impl Failure {
                 "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
                  `systemctl is-active UNIT` works there"
             }
-            _ => "check the application's log, or fix [node.check]",
+            _ => "check the application's log, or fix its `check`",
         }
     }
 

@@ -172,7 +172,8 @@ impl LocalNodeTracker {
                     CheckState::Pending { was_up: false } | CheckState::Done(Err(_)),
                 ) = (&result, &self.check)
                 {
-                    warn!(reason = reason.message(), help = reason.help(), "node is not up");
+                    let node = self.local.name.as_ref().map(cluster_core::NodeName::as_str);
+                    warn!(node, reason = reason.message(), help = reason.help(), "node is not up");
                 }
                 self.check = CheckState::Done(result);
             }
