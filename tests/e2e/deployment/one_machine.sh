@@ -38,8 +38,8 @@ prints 'ok: 1 topology, services: api, exporter' cluster-host check --config clu
 # `check` validates each table.
 refused() { sed "$1" cluster.toml > bad.toml; prints "$2" cluster-host check --config bad.toml; exits 1 cluster-host check --config bad.toml; }
 refused 's/9100/"x"/' 'bad.toml:8: services.exporter.port: '
-refused 's/9100/8080/' 'services.exporter: has the same name or port as web@127.0.0.1'
-refused 's/services.api/services.web/' 'web is the service in \[node\]'
+refused 's/9100/8080/' 'services.exporter.port: web@127.0.0.1 has the same port'
+refused 's/services.api/services.web/' 'instance web already selects'
 
 # The address for DNS comes late.
 touch daemon.log
@@ -107,5 +107,5 @@ umount --lazy .local
 kill $daemon && wait $daemon
 sed -i '/^node/d' cluster.toml
 cluster-host run --config cluster.toml 2> watcher.log &
-await '--instance.*api' cluster-host drain
+await 'can select: api' cluster-host drain
 exits 2 cluster-host attributes tags=canary
