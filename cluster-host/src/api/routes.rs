@@ -278,8 +278,8 @@ async fn update_node(
     let node = query.select(&*state.backend, &snapshot)?;
 
     // That would succeed, and move no traffic at all.
-    let withdraws = update.draining.is_some() || update.hold.is_some();
-    if withdraws && node.as_deref().is_some_and(local_nodes::is_implicit) {
+    let is_change = update.draining.is_some() || update.hold.is_some() || !update.attributes.is_empty();
+    if is_change && node.as_deref().is_some_and(local_nodes::is_implicit) {
         let choices = local_nodes::choices(&snapshot, None);
         let detail = format!("the daemon's own node only answers for its services{choices}");
         return Err(
