@@ -45,6 +45,8 @@ pub(super) async fn run(args: ForgetArgs, out: &mut dyn Write) -> Result<Exit, C
     members.retain(|member| {
         member.name.host() == args.node || member.addresses.iter().any(|it| host_and_port(it).0 == args.node)
     });
+    // Forgetting a daemon's node takes its services with it, so they go first.
+    members.sort_by_key(|member| member.daemon_node().is_none());
     let mut names = Vec::from_iter(members.iter().map(|member| member.name.as_str()));
     if names.is_empty() {
         check_name(&client, &args.node).await?;
