@@ -84,10 +84,12 @@ pub(super) fn load(
     };
     let mut candidates = parse_all(loaded, tables, files, hints, env);
 
-    // Tables win a clash, and so does a service that is running over one that is new or has changed.
-    let is_running =
-        |it: &Candidate| it.parsed.as_ref().is_ok_and(|new| running.get(&it.name) == Some(&new.node));
-    candidates.sort_by_cached_key(|candidate| (candidate.file.is_some(), !is_running(candidate)));
+    // Tables win a clash. Next come the services that stay as they are, then those that change, and new ones last.
+    candidates.sort_by_cached_key(|candidate| {
+        let running = running.get(&candidate.name);
+        let changes = candidate.parsed.as_ref().is_ok_and(|new| running != Some(&new.node));
+        (candidate.file.is_some(), running.is_none(), changes)
+    });
 
     let mut taken = Taken::default();
     if let Some(node) = &loaded.config.node {
