@@ -37,7 +37,7 @@ pub(crate) use self::{
     crashes::{Crashes, is_resync_due, wait_resync_due},
     directory::default_directory,
     history::History,
-    hold_files::{HoldFiles, NO_REASON, REASON_BYTES_MAX},
+    hold_files::{HoldDirectories, HoldFiles, NO_REASON, REASON_BYTES_MAX},
     load::{Content, RestoredState},
     peers::PeersFile,
     record::StoreKey,

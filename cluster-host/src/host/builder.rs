@@ -29,7 +29,7 @@ use crate::{
     platform,
     reload::{ActiveConfig, ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
-    state::{History, HoldFiles, PeersFile, RestoredState, StateError, StoreKey},
+    state::{History, HoldDirectories, HoldFiles, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
@@ -169,7 +169,10 @@ impl HostBuilder {
             resolved.keep_sources(&state.content.sources);
         }
         let engine = bind_engine(&resolved)?;
-        let holds = self.sidecar.as_ref().map(|paths| HoldFiles::open(paths.holds.as_deref()));
+        let holds = self.sidecar.as_ref().map(|paths| {
+            let configured = resolved.config.state.directory.clone();
+            HoldFiles::open(HoldDirectories { machine: paths.holds.clone(), configured })
+        });
         let holds = holds.transpose().map_err(StartError::Thread)?;
         let mut former_nodes = Vec::new();
         if let Some((paths, holds)) = self.sidecar.as_ref().zip(holds.as_ref()) {

@@ -39,7 +39,7 @@ pub(super) fn import(
 
     let mut members = Vec::new();
     for (table, node) in &desired.services {
-        holds.import(table, &config.cluster, None, &node.hold_name(Some(table)));
+        holds.import(table, &config.cluster, &node.hold_name(Some(table)));
 
         // The former journal stays, for a rollback. Once this daemon has saved the service, its own state is the newer one.
         if saved.and_then(|saved| saved.members.get(&node.name)).is_some_and(|member| member.is_local()) {
@@ -75,7 +75,7 @@ fn import_own_hold(
     let hold = HoldName::of_node(name, service, None, addresses);
 
     let owner = paths.former_hold_owner.as_deref().or(service).unwrap_or_else(|| name.basename());
-    holds.import(owner, &config.cluster, config.state.directory.as_deref(), &hold);
+    holds.import(owner, &config.cluster, &hold);
     if let Some(member) = saved {
         import_saved_hold(member, hold, holds);
     }

@@ -1,14 +1,15 @@
-//! The holds' files, each of which has its hold's reason. They are in one directory, which all of a machine's daemons follow,
-//! and which any of them can write to.
+//! The holds' files, each of which has its hold's reason. All of a machine's daemons follow one directory, which any of
+//! them can write to.
 //!
 //! A change takes effect before it's saved, because a failing disk is a common reason for a hold.
 
+mod directories;
 mod file;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::{Path, PathBuf},
+    io,
+    path::PathBuf,
     sync::{
         Arc,
         mpsc::{self, RecvTimeoutError},
@@ -25,8 +26,8 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use self::file::Entry;
-pub(crate) use self::file::NO_REASON;
+use self::{directories::Entries, file::Entry};
+pub(crate) use self::{directories::HoldDirectories, file::NO_REASON};
 use super::saver::{WRITE_MAX, no_response};
 use crate::io::atomic_file::remove_if_present;
 
@@ -40,8 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct HoldFiles {
     state: watch::Sender<State>,
     wake: mpsc::SyncSender<()>,
-    /// Without one, no hold can be saved.
-    directory: Option<Arc<Path>>,
+    directories: Arc<HoldDirectories>,
     /// Taken while a hold is passed between the files and the engine.
     turn: Arc<Mutex<()>>,
 }
@@ -64,17 +64,18 @@ struct Change {
 
 impl HoldFiles {
     /// Reads the holds, and starts following them.
-    pub(crate) fn open(directory: Option<&Path>) -> io::Result<Self> {
+    pub(crate) fn open(directories: HoldDirectories) -> io::Result<Self> {
         let (wake, woken) = mpsc::sync_channel(1);
         let state = watch::Sender::new(State::default());
-        let directory = directory.map(Arc::<Path>::from);
-        sync(&state, directory.as_deref());
-        let files = Self { state: state.clone(), wake, directory: directory.clone(), turn: Arc::default() };
+        let directories = Arc::new(directories);
+        sync(&state, &directories);
+        let files =
+            Self { state: state.clone(), wake, directories: Arc::clone(&directories), turn: Arc::default() };
 
         // Nothing waits for this thread, so a disk that hangs can't keep the daemon from exiting.
         thread::Builder::new().name("hold".to_owned()).spawn(move || {
             while woken.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-                sync(&state, directory.as_deref());
+                sync(&state, &directories);
             }
         })?;
         Ok(files)
@@ -91,7 +92,7 @@ impl HoldFiles {
 
     /// Returns where a hold is stored.
     pub(crate) fn path(&self, name: &HoldName) -> Option<PathBuf> {
-        Some(self.directory.as_ref()?.join(name.to_string()))
+        self.directories.path(name)
     }
 
     /// Sets or cancels a hold, and starts saving that.
@@ -159,34 +160,35 @@ impl HoldFiles {
         };
         let (before, after) = (names(old), names(new));
 
-        let mut outdated = Vec::new();
+        // A hold goes with its node, and doesn't pass to another one that takes over the port. A new one may be a renamed one.
+        let held = self.current();
+        let mut outdated =
+            BTreeSet::from_iter(before.iter().filter(|(table, _)| after.contains_key(*table)).map(|it| it.1));
         for (table, name) in &after {
-            let former = before.get(table).filter(|former| *former != name);
-            if let Some((former, reason)) = former.and_then(|it| Some((it, self.reason(it)?))) {
-                self.set(name.clone(), Some(reason));
-                outdated.push(former.clone());
+            if let Some(reason) = held.get(before.get(table).unwrap_or(name)) {
+                outdated.remove(name);
+                if !held.contains_key(name) {
+                    self.set(name.clone(), Some(reason.clone()));
+                }
             }
         }
-        outdated.retain(|former| after.values().all(|name| name != former));
+        let outdated = Vec::from_iter(outdated.into_iter().filter(|name| held.contains_key(*name)).cloned());
 
         let added = after.into_iter().filter(|(table, _)| !before.contains_key(table));
         let added = Vec::from_iter(added.filter_map(|(table, name)| Some((table?, name))));
         if !added.is_empty() {
             let (files, cluster) = (self.clone(), new.cluster.clone());
             let import =
-                move || added.into_iter().for_each(|(name, hold)| files.import(&name, &cluster, None, &hold));
+                move || added.into_iter().for_each(|(name, hold)| files.import(&name, &cluster, &hold));
             let _disk_hangs = timeout(WRITE_MAX, spawn_blocking(import)).await;
         }
         outdated
     }
 
-    /// Takes over the file `OWNER@CLUSTER.hold`, in which a daemon kept its node's hold before 0.3. That was next to the
-    /// machine's, or in a configured `state_directory`. This blocks.
-    pub(crate) fn import(&self, owner: &str, cluster: &str, state_directory: Option<&Path>, name: &HoldName) {
+    /// Takes over the file `OWNER@CLUSTER.hold`, in which a daemon kept its node's hold before 0.3. This blocks.
+    pub(crate) fn import(&self, owner: &str, cluster: &str, name: &HoldName) {
         let file_name = format!("{owner}@{cluster}.hold").replace('/', "_");
-        for former in
-            state_directory.into_iter().chain(self.directory.as_deref()).map(|it| it.join(&file_name))
-        {
+        for former in self.directories.all().map(|directory| directory.join(&file_name)) {
             if let Some(Entry::Hold(reason)) = file::read(&former, None) {
                 let is_saved = self.import_reason(name.clone(), reason);
                 if is_saved && let Err(error) = remove_if_present(&former) {
@@ -200,21 +202,20 @@ impl HoldFiles {
     /// Takes over a hold that was stored elsewhere. Returns whether it's saved here now. This blocks.
     pub(crate) fn import_reason(&self, name: HoldName, reason: String) -> bool {
         info!(hold = %name, reason, "hold taken over from an earlier release");
-        let is_saved = file::save(self.path(&name).as_deref(), Some(&reason)).is_ok();
+        let is_saved = self.directories.save(&name, Some(&reason)).is_ok();
         self.set(name, Some(reason));
         is_saved
     }
 }
 
 /// Writes this daemon's changes, and reads those of the others.
-fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
+fn sync(state: &watch::Sender<State>, directories: &HoldDirectories) {
     let before = state.borrow().clone();
     let mut results = Vec::new();
     for (name, change) in &before.unsaved {
-        let path = directory.map(|directory| directory.join(name.to_string()));
-        results.push((name, change, file::save(path.as_deref(), change.reason.as_deref())));
+        results.push((name, change, directories.save(name, change.reason.as_deref())));
     }
-    let entries = directory.and_then(|directory| read_all(directory, &before.holds));
+    let entries = directories.read(&before.holds);
 
     state.send_if_modified(|state| {
         let earlier = state.clone();
@@ -227,45 +228,23 @@ fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
                 }
             }
         }
-        if let Some((directory, entries)) = directory.zip(entries) {
-            state.follow(directory, entries);
-        }
+        state.follow(entries);
         *state != earlier
     });
 }
 
-/// Returns the directory's holds, or `None` if it can't be read. A fault must not put anything back into service.
-fn read_all(directory: &Path, known: &Holds) -> Option<BTreeMap<HoldName, Entry>> {
-    let files = match fs::read_dir(directory) {
-        Ok(files) => files,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(BTreeMap::new()),
-        Err(_) => return None,
-    };
-
-    let mut entries = BTreeMap::new();
-    for file in files {
-        let file = file.ok()?;
-        if let Some(name) = file.file_name().to_str().and_then(HoldName::parse)
-            && let Some(entry) = file::read(&file.path(), known.get(&name))
-        {
-            entries.insert(name, entry);
-        }
-    }
-    Some(entries)
-}
-
 impl State {
     /// Takes the holds from the files, except where this daemon has a newer change.
-    fn follow(&mut self, directory: &Path, entries: BTreeMap<HoldName, Entry>) {
+    fn follow(&mut self, entries: Entries) {
         let logged = std::mem::take(&mut self.ignored);
         self.holds.retain(|name, _| self.unsaved.contains_key(name));
 
-        for (name, entry) in entries.into_iter().filter(|(name, _)| !self.unsaved.contains_key(name)) {
+        for (name, (file, entry)) in entries.into_iter().filter(|(name, _)| !self.unsaved.contains_key(name))
+        {
             match entry {
                 Entry::Hold(reason) => drop(self.holds.insert(name, reason)),
                 Entry::Foreign => {
                     if !logged.contains(&name) {
-                        let file = directory.join(name.to_string());
                         let help = "remove it, and use 'cluster-host hold'; don't let other users write to its directory";
                         warn!(file = %file.display(), help, "ignoring a hold that isn't a regular file of this user or root");
                     }
@@ -278,9 +257,16 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use std::{fs, path::Path};
+
     use test_support::wait_for;
 
     use super::*;
+
+    fn open(machine: &Path, configured: Option<&Path>) -> HoldFiles {
+        let (machine, configured) = (Some(machine.to_owned()), configured.map(Path::to_owned));
+        HoldFiles::open(HoldDirectories { machine, configured }).unwrap()
+    }
 
     fn web() -> HoldName {
         HoldName::parse("hold.web.8080").unwrap()
@@ -291,7 +277,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("machine");
         fs::write(&directory, "a file is in the way").unwrap();
-        let [one, other] = [(); 2].map(|()| HoldFiles::open(Some(&directory)).unwrap());
+        let [one, other] = [(); 2].map(|()| open(&directory, None));
 
         one.set(web(), Some("disk".to_owned()));
         one.wait_saved(&web()).await.unwrap_err();
@@ -307,7 +293,7 @@ mod tests {
     fn a_link_or_a_directory_is_no_hold() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("hold");
-        let reason = || HoldFiles::open(Some(home.path())).unwrap().reason(&HoldName::Machine);
+        let reason = || open(home.path(), None).reason(&HoldName::Machine);
         fs::write(home.path().join("private"), "marker").unwrap();
 
         std::os::unix::fs::symlink("private", &file).unwrap();
@@ -324,18 +310,17 @@ mod tests {
     #[test]
     fn the_file_of_an_earlier_release_is_only_removed_once_its_hold_is_saved() {
         let home = tempfile::tempdir().unwrap();
-        let (machine, former) = (home.path().join("machine"), home.path().join("web@shop.hold"));
+        let (configured, former) = (home.path().join("state"), home.path().join("web@shop.hold"));
         fs::write(&former, "restoring a backup\n").unwrap();
-        fs::write(&machine, "a file is in the way").unwrap();
+        fs::write(&configured, "a file is in the way").unwrap();
 
-        let files = HoldFiles::open(Some(&machine)).unwrap();
-        files.import("web", "shop", Some(home.path()), &web());
+        let files = open(home.path(), Some(&configured));
+        files.import("web", "shop", &web());
         assert_eq!((files.reason(&web()).as_deref(), former.exists()), (Some("restoring a backup"), true));
         drop(files);
 
-        let machine = home.path().join("writable");
-        HoldFiles::open(Some(&machine)).unwrap().import("web", "shop", Some(home.path()), &web());
-        assert_eq!(fs::read_to_string(machine.join("hold.web.8080")).unwrap(), "restoring a backup\n");
+        open(home.path(), None).import("web", "shop", &web());
+        assert_eq!(fs::read_to_string(home.path().join("hold.web.8080")).unwrap(), "restoring a backup\n");
         assert!(!former.exists());
     }
 }

@@ -175,6 +175,26 @@ fn a_services_hold_lasts_until_it_is_cancelled_whatever_its_name_and_journal() {
 }
 
 #[test]
+fn a_services_hold_is_in_its_configured_state_directory() {
+    let [volume, first_home, second_home] = [(); 3].map(|()| private_directory());
+    let more = format!("state.directory = {:?}", volume.path());
+    set_hold(db("db@10.0.0.1", &more, &first_home), Some("backup"));
+    assert_eq!(hold_at_start(db("db@10.0.0.7", &more, &second_home)), "backup");
+}
+
+#[test]
+fn a_services_hold_outlasts_a_state_directory_that_is_configured_later() {
+    let [volume, home] = [(); 2].map(|()| private_directory());
+    let more = format!("state.directory = {:?}", volume.path());
+    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
+    for _ in 0..2 {
+        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
+    }
+    set_hold(db("db@10.0.0.1", &more, &home), None);
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
+}
+
+#[test]
 fn a_hold_file_of_the_last_release_carries_over_once() {
     for is_in_configured_directory in [false, true] {
         let [volume, home] = [(); 2].map(|()| private_directory());

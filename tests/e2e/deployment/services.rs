@@ -101,6 +101,7 @@ fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
         ("typo.toml", "prot = 8097\n"),
         ("empty.toml", ""),
         ("clash.toml", "interface = 'lo'\nservice = 'web'\nport = 8080\n"),
+        ("a-thief.toml", "interface = 'lo'\nport = 8081\n"),
         (".hidden.toml", "interface = 'lo'\nport = 8098\n"),
         ("backup.toml~", "interface = 'lo'\nport = 8099\n"),
         ("api.toml", "\u{feff}interface = 'lo'\r\nport = 8090\r\n"),
@@ -109,7 +110,7 @@ fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
     }
 
     let printed = run(&host, "reload", 1);
-    for name in ["web-2.toml", "typo.toml", "empty.toml", "clash.toml"] {
+    for name in ["web-2.toml", "typo.toml", "empty.toml", "clash.toml", "a-thief.toml"] {
         assert!(printed.contains(name), "{name}: {printed}");
     }
     assert!(run(&host, "status", 1).contains("typo.toml"));
@@ -171,6 +172,20 @@ fn a_hold_covers_one_instance_and_follows_it_to_a_new_name_or_port() {
 
     run(&host, "hold --instance web-b --cancel", 0);
     assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8085"]);
+}
+
+#[test]
+fn a_hold_stays_with_its_instance_when_two_swap_their_ports() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    run(&host, "hold --instance web-2", 0);
+
+    let swapped = fs::read_to_string(host.config_file()).unwrap().replace("8080", "8081");
+    save(&host, "web-2.toml", &SECOND_FILE.replace("8081", "8080"));
+    write_file(&host.config_file(), &swapped);
+    run(&host, "reload", 0);
+    host.wait_for("web to serve alone", || (endpoints(&host, "web") == ["127.0.0.1:8081"]).then_some(()));
+    assert_eq!(member(&host, SECOND)["state"], "leaving");
 }
 
 #[test]

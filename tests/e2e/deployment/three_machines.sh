@@ -69,10 +69,6 @@ prints 'several addresses: 10.0.0.3 on eth0, 192.0.2.3 on eth0; .*interface = "1
     on 3 cluster-host check --config /mnt/multicast.toml
 on 3 cluster-host check --config /etc/cluster-host/cluster.toml
 
-sed 's/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
-prints 'is the same node as in cluster.toml' on 1 cluster-host check --config /etc/cluster-host/copy.toml
-prints 'would replace the node' on 1 timeout 60 $run --config /etc/cluster-host/copy.toml --instance copy
-
 # A daemon with gossip over loopback starts on the seed, and a machine returns with a new address.
 { sed 's/"web"/"local"/' /mnt/multicast.toml; echo 'config.multicast_if = "127.0.0.1"'; } >/mnt/local.toml
 on 2 $run --config /mnt/local.toml --listen unix:/run/state/local.sock &>/mnt/local.log &
