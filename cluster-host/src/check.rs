@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 pub(crate) use self::roles::Role;
 use self::{
-    failure::Failure,
+    failure::AttemptFailure,
     http::{HttpCheck, Question},
     keep_alive::KeepAlive,
     once::check_once,
@@ -96,7 +96,7 @@ async fn passes_last_check(config: &CheckConfig) -> bool {
     let check = check_once(config, http.as_mut());
     match timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await {
         Ok(Ok(())) => true,
-        Ok(Err(error)) => Failure::Error(error).is_shortage(),
+        Ok(Err(error)) => AttemptFailure::Error(error).is_shortage(),
         Err(_elapsed) => false,
     }
 }
@@ -159,7 +159,7 @@ async fn repeat(
 
         let result = attempt(&config, keep_alive.as_mut()).await;
         let was_skipped =
-            std::mem::replace(&mut is_skipped, result.as_ref().is_err_and(Failure::is_shortage));
+            std::mem::replace(&mut is_skipped, result.as_ref().is_err_and(AttemptFailure::is_shortage));
         match &result {
             Err(error) if is_skipped => {
                 if !was_skipped {
@@ -171,7 +171,7 @@ async fn repeat(
             _ => {}
         }
 
-        let is_refused = result.as_ref().is_err_and(Failure::is_refused);
+        let is_refused = result.as_ref().is_err_and(AttemptFailure::is_refused);
         failures = match &result {
             Ok(()) => 0,
             Err(_) if is_refused && is_refusal_final => threshold,
@@ -209,13 +209,13 @@ async fn repeat(
 }
 
 /// Runs the check once.
-async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
+async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), AttemptFailure> {
     let result = match keep_alive {
         Some(keep_alive) => keep_alive.check().await,
         None => timeout(config.timeout.get(), check_once(config, None)).await,
     };
     match result {
-        Ok(result) => result.map_err(Failure::Error),
-        Err(_elapsed) => Err(Failure::Timeout(config.timeout)),
+        Ok(result) => result.map_err(AttemptFailure::Error),
+        Err(_elapsed) => Err(AttemptFailure::Timeout(config.timeout)),
     }
 }

@@ -69,7 +69,7 @@ pub(crate) struct ConfigReloader {
     pub(crate) config: PathBuf,
     /// The node's name in that file. Only a restart can change it.
     pub(crate) node: Option<NodeName>,
-    meters: Arc<Counters>,
+    counters: Arc<Counters>,
     pub(crate) active: Arc<ActiveConfig>,
     seen: Mutex<LastSeen>,
     detached: Arc<Semaphore>,
@@ -80,7 +80,7 @@ pub(crate) struct ConfigReloader {
 #[derive(Debug)]
 struct LastSeen {
     /// The state of the files at the last reload, even if it was refused.
-    read: Fingerprint,
+    read: FileStamps,
     /// The keys that need a restart, if the last reload was refused because of them.
     restart_keys: Option<RestartRequired>,
     /// The files that the last reload's errors are about, such as a secret that hasn't arrived yet.
@@ -89,7 +89,7 @@ struct LastSeen {
 
 /// The metadata of every file that a reload reads. It changes with a file's content or permissions.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Fingerprint {
+pub(crate) struct FileStamps {
     files: BTreeMap<PathBuf, FileId>,
     /// The directories that exist. A new one needs a new watcher, even while it's empty.
     directories: Vec<PathBuf>,
@@ -166,15 +166,15 @@ impl ConfigReloader {
     /// Creates the reloader of a daemon that has started with `started`, from the file `config`.
     pub(crate) fn new(
         config: &Path,
-        read: Fingerprint,
+        read: FileStamps,
         started: &Config,
         active: Arc<ActiveConfig>,
-        meters: Arc<Counters>,
+        counters: Arc<Counters>,
     ) -> Self {
         Self {
             config: config.to_owned(),
             node: started.node.as_ref().map(|node| node.name.clone()),
-            meters,
+            counters,
             active,
             seen: Mutex::new(LastSeen { read, restart_keys: None, awaited: Vec::new() }),
             detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
@@ -253,11 +253,11 @@ impl ConfigReloader {
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
         let _turn = self.active.turn().await;
         let (old_registry, active) = self.active.current().await;
-        let read = Fingerprint::new(&self.config, old_registry.directories());
+        let read = FileStamps::new(&self.config, old_registry.directories());
 
         let applied = async {
             let (registry, checked) = self.check(&old_registry, &active.config).await?;
-            self.meters.plugins(&registry);
+            self.counters.plugins(&registry);
             let ValidatedConfig { mut resolved, warnings, service_errors, addresses } = checked?;
             resolved.keep_strategies_of(&active);
             let changes = self.compare(&active, &resolved)?;
@@ -281,7 +281,7 @@ impl ConfigReloader {
             Err(ReloadError::Problems(problems)) => problems.iter().flat_map(|it| it.files.clone()).collect(),
             _ => Vec::new(),
         };
-        self.meters.reloaded(outcome.is_ok());
+        self.counters.reloaded(outcome.is_ok());
         log_outcome(&outcome);
         let is_refused = outcome.is_err();
         self.refused.send_if_modified(|refused| std::mem::replace(refused, is_refused) != is_refused);
@@ -292,7 +292,7 @@ impl ConfigReloader {
     pub(crate) async fn is_outdated(&self) -> bool {
         let registry = self.active.registry().await;
         let seen = self.seen.lock().await;
-        seen.read != Fingerprint::new(&self.config, registry.directories())
+        seen.read != FileStamps::new(&self.config, registry.directories())
             || seen.awaited.iter().any(NamedFile::has_changed)
     }
 
@@ -462,7 +462,7 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
     }
 }
 
-impl Fingerprint {
+impl FileStamps {
     /// Reads the metadata of the config file and of everything in the directories of the services and the plugins.
     pub(crate) fn new(config: &Path, plugin_directories: &[PathBuf]) -> Self {
         let directories = &with_services(config, plugin_directories);

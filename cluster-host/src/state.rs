@@ -38,7 +38,7 @@ pub(crate) use self::{
     directory::default_directory,
     history::History,
     hold_files::{HoldDirectories, HoldFiles, NO_REASON, REASON_BYTES_MAX},
-    load::{Content, RestoredState},
+    load::{JournalContent, RestoredState},
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

@@ -24,7 +24,7 @@ use axum::{
 use futures_util::StreamExt as _;
 
 use super::{
-    connections::{Client, Standing},
+    connections::{Admission, Client},
     problem::{Problem, ProblemKind},
     response::is_event_stream,
 };
@@ -32,7 +32,7 @@ use crate::{clock, net::Access};
 
 /// One listener's access rules.
 #[derive(Debug, Clone)]
-pub(super) struct Guard {
+pub(super) struct Authenticator {
     pub(super) access: Access,
     /// Whether only this machine can reach the port.
     pub(super) is_loopback: bool,
@@ -40,40 +40,40 @@ pub(super) struct Guard {
 
 /// Rejects cross-site requests.
 pub(super) async fn check_host_and_origin(
-    State(guard): State<Guard>,
+    State(authenticator): State<Authenticator>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    guard.check_site(request.uri(), request.headers())?;
+    authenticator.check_site(request.uri(), request.headers())?;
     Ok(next.run(request).await)
 }
 
 /// Rejects requests that lack a valid token, and writes if the port is read-only.
 pub(super) async fn authorize(
-    State(guard): State<Guard>,
+    State(authenticator): State<Authenticator>,
     Extension(client): Extension<Client>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    guard.check_permission(request.method(), request.headers())?;
-    *client.lock() = if guard.access.needs_credentials() {
-        Standing::Protected
+    authenticator.check_permission(request.method(), request.headers())?;
+    *client.lock() = if authenticator.access.needs_credentials() {
+        Admission::Protected
     } else {
-        Standing::Admitted(clock::now().instant)
+        Admission::Admitted(clock::now().instant)
     };
-    if guard.access.token.is_none() {
+    if authenticator.access.token.is_none() {
         return Ok(next.run(request).await);
     }
 
     let headers = request.headers().clone();
     let response = next.run(request).await;
     if is_event_stream(&response) {
-        return Ok(response.map(|stream| guard.until_revoked(headers, stream)));
+        return Ok(response.map(|stream| authenticator.until_revoked(headers, stream)));
     }
     Ok(response)
 }
 
-impl Guard {
+impl Authenticator {
     /// Checks the request's token again before each chunk of a stream. Keep-alives are chunks too, so an idle stream
     /// ends as well. It ends with an error, so that the client can't mistake it for a complete response.
     fn until_revoked(self, headers: HeaderMap, stream: Body) -> Body {
@@ -185,10 +185,10 @@ mod tests {
         let headers = headers.iter();
         let headers =
             headers.map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap()));
-        let guard = Guard { access: Access::default(), is_loopback: true };
+        let authenticator = Authenticator { access: Access::default(), is_loopback: true };
         let headers = headers.collect();
-        let checked = guard.check_site(&uri.parse().unwrap(), &headers);
-        let refusal = checked.and_then(|()| guard.check_permission(method, &headers)).err();
+        let checked = authenticator.check_site(&uri.parse().unwrap(), &headers);
+        let refusal = checked.and_then(|()| authenticator.check_permission(method, &headers)).err();
         refusal.map(|problem| problem.kind.status().as_u16())
     }
 

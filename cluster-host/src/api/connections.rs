@@ -1,7 +1,7 @@
 //! Accepts and serves connections, within limits.
 //!
 //! Anyone who can reach a port can open connections. So that they can't crowd out the clients with credentials, each
-//! connection has a [`Standing`], which decides whether it may stay.
+//! connection has a [`Admission`], which decides whether it may stay.
 
 use std::{
     cmp::Reverse,
@@ -95,11 +95,11 @@ impl Limits {
 }
 
 /// A connection's standing, which each of its requests has as an extension.
-pub(super) type Client = Arc<Mutex<Standing>>;
+pub(super) type Client = Arc<Mutex<Admission>>;
 
 /// What a connection's client has shown about itself.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Standing {
+pub(super) enum Admission {
     /// It connected at this time, and hasn't been authorized. It gets a single response, so that it can't queue up work.
     Anonymous(Instant),
     /// It last made a request at this time, on a port that needs no credentials.
@@ -240,8 +240,8 @@ impl Connections {
             Some(_) => return,
         };
         let client = Arc::new(Mutex::new(match self.address {
-            ListenAddress::Unix(_) => Standing::Protected,
-            ListenAddress::Tcp(_) => Standing::Anonymous(clock::now().instant),
+            ListenAddress::Unix(_) => Admission::Protected,
+            ListenAddress::Tcp(_) => Admission::Anonymous(clock::now().instant),
         }));
         let connection = Connection {
             router,
@@ -262,8 +262,8 @@ impl Connections {
         let mut counts = HashMap::<_, usize>::new();
         let mut unprotected = Vec::new();
         for (index, open) in self.clients.iter().enumerate() {
-            let standing = *open.client.lock();
-            if let Standing::Anonymous(since) | Standing::Admitted(since) = standing {
+            let admission = *open.client.lock();
+            if let Admission::Anonymous(since) | Admission::Admitted(since) = admission {
                 *counts.entry(open.peer).or_default() += 1;
                 unprotected.push((open.peer, since, index));
             }
@@ -354,12 +354,12 @@ async fn respond(
     let mut response = TowerToHyperService::new(router).call(request).await?;
 
     let is_stream = is_event_stream(&response);
-    let mut standing = client.lock();
-    match *standing {
-        Standing::Anonymous(_) => {}
+    let mut admission = client.lock();
+    match *admission {
+        Admission::Anonymous(_) => {}
         // The connection ends with its stream, and so does its protection.
-        Standing::Admitted(_) if is_stream => *standing = Standing::Protected,
-        Standing::Admitted(_) | Standing::Protected => return Ok(response),
+        Admission::Admitted(_) if is_stream => *admission = Admission::Protected,
+        Admission::Admitted(_) | Admission::Protected => return Ok(response),
     }
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     Ok(response)

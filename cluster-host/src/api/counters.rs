@@ -17,12 +17,12 @@ use tokio::sync::OwnedSemaphorePermit;
 pub(crate) struct ApiCounters {
     /// Revision of the last event that each subscriber received. The subscriber owns it, so it expires when that ends.
     subscribers: Mutex<Vec<Weak<AtomicU64>>>,
-    requests: Mutex<BTreeMap<Outcome, u64>>,
+    requests: Mutex<BTreeMap<RequestOutcome, u64>>,
 }
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Outcome {
+pub(crate) enum RequestOutcome {
     /// The request succeeded.
     Succeeded,
     /// The request was invalid, or referred to something that doesn't exist.
@@ -63,9 +63,9 @@ impl ApiCounters {
 
     /// Returns the number of requests by outcome.
     #[must_use]
-    pub(crate) fn requests(&self) -> [(Outcome, u64); Outcome::ALL.len()] {
+    pub(crate) fn requests(&self) -> [(RequestOutcome, u64); RequestOutcome::ALL.len()] {
         let requests = self.requests.lock();
-        Outcome::ALL.map(|outcome| (outcome, requests.get(&outcome).copied().unwrap_or_default()))
+        RequestOutcome::ALL.map(|outcome| (outcome, requests.get(&outcome).copied().unwrap_or_default()))
     }
 
     /// Registers a subscriber that has received all events up to `revision`.
@@ -78,11 +78,11 @@ impl ApiCounters {
     }
 
     pub(super) fn count(&self, status: StatusCode) {
-        *self.requests.lock().entry(Outcome::of(status)).or_default() += 1;
+        *self.requests.lock().entry(RequestOutcome::of(status)).or_default() += 1;
     }
 }
 
-impl Outcome {
+impl RequestOutcome {
     /// All outcomes.
     pub(crate) const ALL: [Self; 4] = [Self::Succeeded, Self::Rejected, Self::Denied, Self::Failed];
 

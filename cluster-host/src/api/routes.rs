@@ -29,8 +29,8 @@ use super::{
     prometheus_sd::TargetsQuery,
     reload::reload_result,
     response::{JSON, TEXT, respond, respond_events, respond_json},
-    selection::{Listed, Selection, matching},
-    sse::{End, EventEncoder, EventStream},
+    selection::{Listed, StreamSelection, matching},
+    sse::{EventEncoder, EventStream, StreamEnd},
 };
 use crate::{
     clock,
@@ -450,12 +450,12 @@ async fn events(
     let revision = since.map_or(u64::MAX, |since| since.revision).min(log.revision());
     let subscriber = state.backend.api_counters().subscribe(revision, permit);
     let end = if follow {
-        End::shutdown(state.shutdown.clone(), state.keep_alive_interval)
+        StreamEnd::shutdown(state.shutdown.clone(), state.keep_alive_interval)
     } else {
-        End::At(log.cursor())
+        StreamEnd::At(log.cursor())
     };
     let stream = EventStream::new(log, since, end, subscriber, state.encoder.clone());
-    let stream = stream.with_selection(Selection::new(filter, log, since));
+    let stream = stream.with_selection(StreamSelection::new(filter, log, since));
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
     Ok(respond_events(stream.into_body()))

@@ -83,7 +83,7 @@ pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &'a MemberFilter) -> 
 
 /// Knows which members a stream's client has. It shares them with the log, and only stores what has changed since the
 /// stream last caught up, so its size doesn't depend on the cluster's.
-pub(super) struct Selection {
+pub(super) struct StreamSelection {
     filter: MemberFilter,
     log: EventLog,
     /// The client has those of these members that match, apart from the `exceptions`.
@@ -92,7 +92,7 @@ pub(super) struct Selection {
     exceptions: BTreeMap<NodeName, bool>,
 }
 
-impl Selection {
+impl StreamSelection {
     /// Creates the selection for a stream that resumes at `since`. Returns `None` if the filter matches every member.
     pub(super) fn new(filter: MemberFilter, log: &EventLog, since: Option<Cursor>) -> Option<Self> {
         if filter == MemberFilter::default() {
@@ -215,7 +215,7 @@ mod tests {
         let log = EventLog::new(options, members.clone());
         let mut filter = MemberFilter::default();
         filter.add("state", "up").unwrap();
-        let mut selection = Selection::new(filter, &log, Some(log.cursor())).unwrap();
+        let mut selection = StreamSelection::new(filter, &log, Some(log.cursor())).unwrap();
 
         let changes = [("b@h", Down), ("a@h", Down), ("a@h", Down), ("b@h", Up), ("b@h", Down)];
         let events = changes.map(|(name, state)| {

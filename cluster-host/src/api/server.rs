@@ -7,7 +7,7 @@ use libcluster_engine::net::connection_limit;
 use tokio::sync::Semaphore;
 
 use super::{
-    auth::{self, Guard},
+    auth::{self, Authenticator},
     backend::Backend,
     connections::{Limits, Shutdown, serve_router},
     page, probes,
@@ -28,11 +28,11 @@ pub(crate) async fn serve(
     mut limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let guard = match listener.socket {
+    let authenticator = match listener.socket {
         ListeningSocket::Tcp(_) => {
             limits.connections_max = connection_limit(limits.connections_max, 4);
             let is_loopback = !listener.address().is_open();
-            Some(Guard { access: listener.access.clone(), is_loopback })
+            Some(Authenticator { access: listener.access.clone(), is_loopback })
         }
         ListeningSocket::Unix(_) => None,
     };
@@ -49,10 +49,13 @@ pub(crate) async fn serve(
         let public = page::router().merge(probes::router(Arc::clone(&state.backend)));
         let public = public.method_not_allowed_fallback(method_not_allowed);
         let router = routes::router(Arc::new(state));
-        let router = match guard {
-            Some(guard) => {
-                let router = router.layer(middleware::from_fn_with_state(guard.clone(), auth::authorize));
-                router.merge(public).layer(middleware::from_fn_with_state(guard, auth::check_host_and_origin))
+        let router = match authenticator {
+            Some(authenticator) => {
+                let router =
+                    router.layer(middleware::from_fn_with_state(authenticator.clone(), auth::authorize));
+                router
+                    .merge(public)
+                    .layer(middleware::from_fn_with_state(authenticator, auth::check_host_and_origin))
             }
             None => router.merge(public),
         };

@@ -24,7 +24,7 @@ use super::{
     counters::SubscriberGuard,
     member_list::MemberList,
     response::CHUNK_BYTES,
-    selection::{Listed, Selection},
+    selection::{Listed, StreamSelection},
 };
 use crate::clock;
 
@@ -37,15 +37,15 @@ pub(super) struct EventStream {
     /// Completes when the first event may be sent.
     begin: Option<BoxFuture<'static, ()>>,
     subscription: Subscription<Event, Snapshot>,
-    end: End,
+    end: StreamEnd,
     unsent: Unsent,
     encoder: EventEncoder,
-    selection: Option<Selection>,
+    selection: Option<StreamSelection>,
     subscriber: SubscriberGuard,
 }
 
 /// When an [`EventStream`] ends.
-pub(super) enum End {
+pub(super) enum StreamEnd {
     /// After the event at this cursor.
     At(Cursor),
     /// When the server or the log stops.
@@ -67,7 +67,7 @@ enum Unsent {
     },
 }
 
-impl End {
+impl StreamEnd {
     /// Keeps the stream open until the server stops, sending a comment every `keep_alive`.
     pub(super) fn shutdown(shutdown: Shutdown, keep_alive: Duration) -> Self {
         let mut keep_alive = interval_at(Instant::now() + keep_alive, keep_alive);
@@ -93,7 +93,7 @@ impl EventStream {
     pub(super) fn new(
         log: &EventLog,
         since: Option<Cursor>,
-        end: End,
+        end: StreamEnd,
         subscriber: SubscriberGuard,
         encoder: EventEncoder,
     ) -> Self {
@@ -101,7 +101,7 @@ impl EventStream {
         Self { begin: None, subscription, end, unsent: Unsent::Nothing, encoder, selection: None, subscriber }
     }
 
-    pub(super) fn with_selection(self, selection: Option<Selection>) -> Self {
+    pub(super) fn with_selection(self, selection: Option<StreamSelection>) -> Self {
         Self { selection, ..self }
     }
 
@@ -119,7 +119,7 @@ impl EventStream {
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         if let Some(begin) = &mut self.begin {
             if begin.as_mut().poll(cx).is_pending() {
-                let End::Shutdown { keep_alive, .. } = &mut self.end else { return Poll::Pending };
+                let StreamEnd::Shutdown { keep_alive, .. } = &mut self.end else { return Poll::Pending };
                 return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into()));
             }
             self.begin = None;
@@ -133,18 +133,18 @@ impl EventStream {
                 return Poll::Ready(Some(chunk));
             }
             let delivery = match &mut self.end {
-                End::At(end) if self.subscription.cursor() == *end => None,
-                End::At(_) => self.subscription.try_next(),
+                StreamEnd::At(end) if self.subscription.cursor() == *end => None,
+                StreamEnd::At(_) => self.subscription.try_next(),
                 // This check needs no waker: `Connection::serve` waits for the shutdown, and then polls this
                 // stream.
-                End::Shutdown { shutdown, .. } if shutdown.has_changed().is_err() => None,
-                End::Shutdown { keep_alive, .. } => match self.subscription.poll_next(cx) {
+                StreamEnd::Shutdown { shutdown, .. } if shutdown.has_changed().is_err() => None,
+                StreamEnd::Shutdown { keep_alive, .. } => match self.subscription.poll_next(cx) {
                     Poll::Ready(delivery) => delivery,
                     Poll::Pending => return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into())),
                 },
             };
             let Some(delivery) = delivery else { return Poll::Ready(None) };
-            let revision_max = if let End::At(end) = self.end { end.revision } else { u64::MAX };
+            let revision_max = if let StreamEnd::At(end) = self.end { end.revision } else { u64::MAX };
             self.unsent =
                 Unsent::new(delivery, self.subscription.cursor(), revision_max, self.selection.as_mut());
         }
@@ -157,7 +157,7 @@ impl Unsent {
         delivery: Delivery<Event, Snapshot>,
         end: Cursor,
         revision_max: u64,
-        selection: Option<&mut Selection>,
+        selection: Option<&mut StreamSelection>,
     ) -> Self {
         match delivery {
             Delivery::Events(batch) => {
@@ -182,7 +182,7 @@ impl Unsent {
     fn next_chunk(
         &mut self,
         encoder: &EventEncoder,
-        selection: Option<&mut Selection>,
+        selection: Option<&mut StreamSelection>,
     ) -> Option<(Bytes, u64)> {
         let (chunk, revision, is_complete) = match self {
             Self::Nothing => return None,

@@ -16,7 +16,8 @@ use cluster_core::{
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{
-    AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, SECRET_CHANGE_HELP, UNWATCHED_HELP,
+    AddressProblem, Counters, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, RequestedServices, SECRET_CHANGE_HELP,
+    UNWATCHED_HELP,
 };
 use semver::Version;
 
@@ -57,15 +58,15 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     }
     checks.add_secret_change(&backend.counters().engine, &snapshot);
     checks.add_daemon(backend).await;
-    let demand = backend.counters().engine.demand().among(&snapshot);
-    checks.add_paths(&backend.counters().engine, &demand, &snapshot);
+    let requested = backend.counters().engine.requested_services().among(&snapshot);
+    checks.add_paths(&backend.counters().engine, &requested, &snapshot);
     for topology in backend.topologies() {
         checks.add_topology(&topology);
     }
     checks.add_members(&snapshot, machine_hold.is_some());
 
     let services = services(&snapshot);
-    let has_proxies = demand != Demand::None;
+    let has_proxies = requested != RequestedServices::None;
     for service in &services {
         checks.add_service(service, has_proxies);
     }
@@ -78,15 +79,15 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         ));
     }
 
-    let requested = match demand {
-        Demand::Services(names) => Vec::from_iter(names),
-        Demand::None | Demand::Any => Vec::new(),
+    let requested_names = match requested {
+        RequestedServices::Named(names) => Vec::from_iter(names),
+        RequestedServices::None | RequestedServices::Any => Vec::new(),
     };
     let states = snapshot.members.census().states().iter().filter(|(_, count)| *count > 0);
     Status::builder()
         .member_counts(states.map(|(state, count)| (state.to_string(), count)).collect())
         .services(services)
-        .requested_services(requested)
+        .requested_services(requested_names)
         .checks(checks.0)
         .build()
 }
@@ -241,9 +242,9 @@ impl Checks {
     }
 
     /// Warns about the members that this machine's clients may not reach, unless they have no use for them.
-    fn add_paths(&mut self, counters: &Counters, demand: &Demand, snapshot: &Snapshot) {
+    fn add_paths(&mut self, counters: &Counters, requested: &RequestedServices, snapshot: &Snapshot) {
         let matters =
-            |name: &NodeName| snapshot.members.get(name).is_some_and(|member| demand.covers(member));
+            |name: &NodeName| snapshot.members.get(name).is_some_and(|member| requested.covers(member));
 
         let relayed = few(counters.relayed_members().iter().filter(|name| matters(name)));
         if !relayed.is_empty() {

@@ -15,14 +15,14 @@ use crate::{config::CheckConfig, platform};
 
 /// Why a single attempt failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum AttemptFailure {
     #[error("no answer within {0}")]
     Timeout(ConfigDuration),
     #[error("{0}")]
     Error(anyhow::Error),
 }
 
-impl Failure {
+impl AttemptFailure {
     pub(super) fn is_refused(&self) -> bool {
         self.cause::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     }

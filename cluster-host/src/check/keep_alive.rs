@@ -30,7 +30,7 @@ pub(super) struct KeepAlive {
     http: HttpCheck,
     timeout: Duration,
     connection: Option<IdleConnection>,
-    state: State,
+    state: KeepAliveState,
     /// The backoff after the next failed trial.
     pause: Duration,
     /// How long the last check took.
@@ -38,7 +38,7 @@ pub(super) struct KeepAlive {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum KeepAliveState {
     /// Connections are never kept. `failure_threshold` asks for several failures, so noticing a crash early
     /// wouldn't fail the check anyway.
     Off,
@@ -52,7 +52,7 @@ enum State {
 
 impl KeepAlive {
     pub(super) fn new(http: HttpCheck, timeout: Duration, is_enabled: bool) -> Self {
-        let state = if is_enabled { State::Untested(Instant::now()) } else { State::Off };
+        let state = if is_enabled { KeepAliveState::Untested(Instant::now()) } else { KeepAliveState::Off };
         Self { http, timeout, connection: None, state, pause: PAUSE_MIN, duration: Duration::ZERO }
     }
 
@@ -60,9 +60,9 @@ impl KeepAlive {
     /// blocked it doesn't count toward the timeout.
     pub(super) async fn check(&mut self) -> Result<anyhow::Result<()>, Elapsed> {
         let keeps = match self.state {
-            State::Off => false,
-            State::Untested(from) => from <= Instant::now(),
-            State::Harmless => true,
+            KeepAliveState::Off => false,
+            KeepAliveState::Untested(from) => from <= Instant::now(),
+            KeepAliveState::Harmless => true,
         };
         let mut request = pin!(self.http.get(keeps));
         let mut started = Instant::now();
@@ -85,9 +85,9 @@ impl KeepAlive {
         self.duration = started.elapsed();
 
         match is_harmless {
-            Some(true) => (self.state, self.pause) = (State::Harmless, PAUSE_MIN),
+            Some(true) => (self.state, self.pause) = (KeepAliveState::Harmless, PAUSE_MIN),
             Some(false) => {
-                self.state = State::Untested(Instant::now() + self.pause);
+                self.state = KeepAliveState::Untested(Instant::now() + self.pause);
                 self.pause = PAUSE_MAX.min(self.pause * PAUSE_FACTOR);
             }
             None => {}
@@ -100,15 +100,15 @@ impl KeepAlive {
     /// Runs the trial right away if the last check kept a connection for it. A failure doesn't count as a
     /// failed check.
     pub(super) async fn verify(&mut self) {
-        if self.connection.is_some() && self.state != State::Harmless {
+        if self.connection.is_some() && self.state != KeepAliveState::Harmless {
             drop(self.check().await);
         }
     }
 
     /// Forgets past trials, because the application has exited.
     pub(super) fn reset(&mut self) {
-        if self.state != State::Off {
-            self.state = State::Untested(Instant::now());
+        if self.state != KeepAliveState::Off {
+            self.state = KeepAliveState::Untested(Instant::now());
             self.pause = PAUSE_MIN;
         }
     }

@@ -35,8 +35,13 @@ impl RoleCheck for Role {
         Identity::new(self.0.clone())
     }
 
-    fn run(&self, role: String, has_held: bool, results: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()> {
-        repeat(role, self.0.clone(), has_held, results).map(drop).boxed()
+    fn run(
+        &self,
+        role: String,
+        was_active: bool,
+        results: mpsc::Sender<RoleResult>,
+    ) -> BoxFuture<'static, ()> {
+        repeat(role, self.0.clone(), was_active, results).map(drop).boxed()
     }
 }
 
@@ -44,20 +49,20 @@ impl RoleCheck for Role {
 async fn repeat(
     role: String,
     config: CheckConfig,
-    has_held: bool,
+    was_active: bool,
     results: mpsc::Sender<RoleResult>,
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut http = HttpCheck::new(&config, Question::Role);
-    let mut passes = if has_held { PASSES_MIN } else { 0 };
+    let mut passes = if was_active { PASSES_MIN } else { 0 };
     let mut failures = 0_u32;
     let mut reported = None;
 
     loop {
         ticks.tick().await;
         let result = timeout(config.timeout.get(), check_once(&config, http.as_mut())).await;
-        let is_held = if let Ok(Ok(())) = result {
+        let is_active = if let Ok(Ok(())) = result {
             passes = passes.saturating_add(1);
             failures = 0;
             passes >= PASSES_MIN
@@ -75,15 +80,15 @@ async fn repeat(
             stays
         };
 
-        if reported != Some(is_held) {
-            reported = Some(is_held);
+        if reported != Some(is_active) {
+            reported = Some(is_active);
             match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Err(error) => info!(role, err = %error, "node does not have the role"),
-                Ok(()) if is_held => info!(role, "node has the role"),
+                Ok(()) if is_active => info!(role, "node has the role"),
                 // The first pass, which isn't enough yet.
                 Ok(()) => {}
             }
-            results.send(RoleResult { role: role.clone(), is_held }).await.ok()?;
+            results.send(RoleResult { role: role.clone(), is_active }).await.ok()?;
         }
     }
 }
@@ -111,7 +116,7 @@ mod tests {
             let config = toml::from_str(&format!("http = {:?}\ntimeout = '1m'", instance.url(path))).unwrap();
             let (sender, mut results) = mpsc::channel(1);
             tokio::spawn(repeat("primary".to_owned(), config, true, sender));
-            assert_eq!(results.recv().await.unwrap().is_held, expected, "{path}");
+            assert_eq!(results.recv().await.unwrap().is_active, expected, "{path}");
         }
     }
 
@@ -132,7 +137,7 @@ mod tests {
         tokio::spawn(repeat("primary".to_owned(), toml::from_str(&config).unwrap(), false, sender));
 
         let mut next =
-            async || timeout(test_support::DEADLINE, results.recv()).await.unwrap().unwrap().is_held;
+            async || timeout(test_support::DEADLINE, results.recv()).await.unwrap().unwrap().is_active;
         assert_eq!([next().await, next().await, next().await, next().await], [false, true, false, true]);
     }
 }

@@ -25,8 +25,8 @@ use cluster_sdk::{CheckResult, ConfigDuration};
 use serde_json::json;
 
 use self::{
-    configuration::Source,
-    report::{Entry, Report},
+    configuration::ConfigSource,
+    report::{Report, ReportEntry},
 };
 use super::{
     ApiArgs, Exit,
@@ -105,8 +105,11 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     let found = if given.is_none() && !args.stdio { default_config(args, &machine)? } else { None };
 
     let config = given.or(found.as_deref());
-    let source =
-        if args.stdio { Some(Source::Parent(stdio::read_settings()?)) } else { config.map(Source::File) };
+    let source = if args.stdio {
+        Some(ConfigSource::Parent(stdio::read_settings()?))
+    } else {
+        config.map(ConfigSource::File)
+    };
     ensure!(source.is_some() || args.topology.is_none(), "--topology needs --config");
 
     // A problem with the plugin directory is only reported if a topology needs a plugin.
@@ -120,7 +123,7 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
 
     let healthy = report.is_healthy();
     if args.json {
-        let checks = report.entries.iter().map(|Entry { topology, node, check, .. }| {
+        let checks = report.entries.iter().map(|ReportEntry { topology, node, check, .. }| {
             json!({
                 "topology": topology,
                 "node": node,
@@ -162,7 +165,7 @@ fn default_config(args: &DoctorArgs, machine: &Machine) -> Result<Option<PathBuf
 /// Prints the checks as a table, then each suggested fix, and the summary.
 fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
     let mut table = Table::new(&["CHECK", "RESULT", "WHERE", "DETAILS"], colour);
-    for entry @ Entry { check, .. } in &report.entries {
+    for entry @ ReportEntry { check, .. } in &report.entries {
         table.row(&[&check.name, &check.result, &entry.subject(), &check.message.replace('\n', " ")]);
     }
     table.print(out)?;

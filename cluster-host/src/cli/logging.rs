@@ -28,7 +28,7 @@ use tracing_subscriber::{
     util::{SubscriberInitExt as _, TryInitError},
 };
 
-use crate::io::log_queue::{LOG_QUEUE, LineWriter, Origin};
+use crate::io::log_queue::{LOG_QUEUE, LineOrigin, LineWriter};
 
 /// Format of the log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -106,7 +106,7 @@ impl MakeWriter<'_> for QueueWriters {
     type Writer = LineWriter;
 
     fn make_writer(&self) -> LineWriter {
-        LineWriter(&LOG_QUEUE, Origin::Daemon)
+        LineWriter(&LOG_QUEUE, LineOrigin::Daemon)
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> LineWriter {
@@ -114,8 +114,8 @@ impl MakeWriter<'_> for QueueWriters {
     }
 }
 
-fn origin(event: &Metadata<'_>) -> Origin {
-    if event.target() == LogRecord::TARGET { Origin::Plugin } else { Origin::Daemon }
+fn origin(event: &Metadata<'_>) -> LineOrigin {
+    if event.target() == LogRecord::TARGET { LineOrigin::Plugin } else { LineOrigin::Daemon }
 }
 
 fn install(format: LogFormat, level: LogLevel, writer: BoxMakeWriter) -> Result<(), TryInitError> {

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tracing::{Level, info, warn};
 
-use self::failure::Failure;
+use self::failure::RunFailure;
 use super::{
     Exit, RunArgs, inheritance,
     logging::{self, LogFormat},
@@ -44,7 +44,7 @@ use crate::{
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},
     platform,
-    reload::Fingerprint,
+    reload::FileStamps,
     state::default_directory,
 };
 
@@ -82,19 +82,19 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     if let Err(error) = platform::raise_files_limit() {
         warn!(err = %error, "cannot raise the limit of open files");
     }
-    let start = args.stdio.then(stdio::read_start).transpose().map_err(Failure::mistake);
+    let start = args.stdio.then(stdio::read_start).transpose().map_err(RunFailure::mistake);
     let ended = start.and_then(|start| {
         let directories = args.directory.for_config(args.config.as_deref());
-        let read = args.config.as_ref().map(|file| Fingerprint::new(file, &directories));
+        let read = args.config.as_ref().map(|file| FileStamps::new(file, &directories));
         let mut registry =
-            args.directory.scan(&directories, args.config.as_deref()).map_err(Failure::mistake)?;
+            args.directory.scan(&directories, args.config.as_deref()).map_err(RunFailure::mistake)?;
         let mut prepared = match start {
             Some(StartMessage { check: true, settings, .. }) => {
                 stdio::start::check(&settings, &mut registry)?;
                 return Ok(Exit::Success);
             }
             start => {
-                selected.map_err(Failure::mistake)?;
+                selected.map_err(RunFailure::mistake)?;
                 prepare(args, start, registry)?
             }
         };
@@ -105,7 +105,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         let runtime = clock::runtime()?;
         Ok(runtime.block_on(serve(args, prepared))?)
     });
-    let exit = ended.unwrap_or_else(|Failure { error, exit }| {
+    let exit = ended.unwrap_or_else(|RunFailure { error, exit }| {
         let text = format!("{error:#}");
         if args.stdio {
             logging::send_log(Level::ERROR, &text, None);
@@ -160,13 +160,13 @@ fn prepare(
     args: &RunArgs,
     start: Option<StartMessage>,
     mut registry: PluginRegistry,
-) -> Result<Prepared, Failure> {
+) -> Result<Prepared, RunFailure> {
     let loaded = match (&start, &args.config) {
         (Some(start), _) => stdio::start::load(&start.settings, &mut registry),
         (None, Some(file)) => load_with_address(file, &mut registry),
-        (None, None) => return Err(Failure::mistake(anyhow::anyhow!("--config is required"))),
+        (None, None) => return Err(RunFailure::mistake(anyhow::anyhow!("--config is required"))),
     };
-    let loaded = loaded.map_err(|errors| Failure::of_config(&errors))?;
+    let loaded = loaded.map_err(|errors| RunFailure::of_config(&errors))?;
     for error in &loaded.plugin_errors {
         warn!(details = %error, "configuration error");
     }
@@ -185,7 +185,7 @@ fn prepare(
             "running as a watcher"
         );
     }
-    check_instance(args, &loaded).map_err(Failure::mistake)?;
+    check_instance(args, &loaded).map_err(RunFailure::mistake)?;
     let LoadedConfig { config, derived_address, service_addresses, .. } = loaded;
     let api = bind_api(args, &config.api)?;
     let probes = args.probe_listen.as_ref().or(config.api.probe_listen.as_ref());
@@ -312,7 +312,7 @@ fn missing_address(loaded: &Result<LoadedConfig, Vec<Diagnostic>>, awaits_saved:
 }
 
 /// Binds the API's sockets. Hooks use the first one.
-fn bind_api(args: &RunArgs, config: &ApiConfig) -> Result<Vec<Listener>, Failure> {
+fn bind_api(args: &RunArgs, config: &ApiConfig) -> Result<Vec<Listener>, RunFailure> {
     let addresses = if args.listen.is_empty() { config.listen.as_slice() } else { &args.listen };
     let bound = addresses.iter().map(|address| Listener::bind_with_access(address, &config.access()));
     let mut listeners = bound.collect::<Result<Vec<_>, _>>()?;
@@ -328,10 +328,10 @@ fn bind_api(args: &RunArgs, config: &ApiConfig) -> Result<Vec<Listener>, Failure
         }
     }
     if let Some(group) = &args.socket_group {
-        let id = group_id(group).map_err(Failure::mistake)?;
+        let id = group_id(group).map_err(RunFailure::mistake)?;
         let allowed = listeners.iter().try_for_each(|listener| listener.allow_group(id));
         let context = || format!("cannot apply --socket-group {group}, which must be a group of this user");
-        allowed.with_context(context).map_err(Failure::mistake)?;
+        allowed.with_context(context).map_err(RunFailure::mistake)?;
     }
     Ok(listeners)
 }

@@ -6,7 +6,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::{
     diagnostic::SpanMap,
-    expand::{Expander, Place},
+    expand::{Expander, OptionKind},
     problems::Problems,
 };
 
@@ -114,7 +114,7 @@ impl DocumentReader<'_> {
         if path != "topologies" {
             return key.to_owned();
         }
-        self.expander.expand(key, Place::Plain).unwrap_or_else(|message| {
+        self.expander.expand(key, OptionKind::Plain).unwrap_or_else(|message| {
             // With a valid name, the rest of the topology can still be checked.
             let stand_in = key.replace(['$', '{', '}'], "");
             self.document.errors.add(key_path(path, &stand_in), message);
@@ -137,15 +137,15 @@ fn hook_key(path: &str) -> Option<&str> {
 }
 
 /// Returns what kind of option a key is. A plugin's schema isn't known yet, so this goes by its name.
-fn place<'a>(path: &str, hook_variables: &'a [String]) -> Place<'a> {
+fn place<'a>(path: &str, hook_variables: &'a [String]) -> OptionKind<'a> {
     if hook_key(path).is_some_and(|key| key.starts_with(".command[")) {
-        Place::HookCommand(hook_variables)
+        OptionKind::HookCommand(hook_variables)
     } else if path.split(['.', '[']).any(|key| SECRET_ENDINGS.iter().any(|it| key.ends_with(it)))
         && !path.ends_with(".file")
     {
-        Place::Secret
+        OptionKind::Secret
     } else {
-        Place::Plain
+        OptionKind::Plain
     }
 }
 

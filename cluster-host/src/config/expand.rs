@@ -23,7 +23,7 @@ const UNSET_IN_SECRET: &str =
 
 /// The kind of option that a string is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place<'a> {
+pub(super) enum OptionKind<'a> {
     Plain,
     /// It may be a secret, so errors don't quote any of it.
     Secret,
@@ -31,7 +31,7 @@ pub(super) enum Place<'a> {
     HookCommand(&'a [String]),
 }
 
-impl Place<'_> {
+impl OptionKind<'_> {
     /// Whether a variable is set for each run of the command.
     fn is_set_later(self, name: &str) -> bool {
         let Self::HookCommand(own) = self else { return false };
@@ -51,7 +51,7 @@ impl<'a> Expander<'a> {
     }
 
     /// Expands the variables in `text`. Expansion isn't recursive: a variable's value is used as is.
-    pub(super) fn expand(&mut self, text: &str, place: Place<'_>) -> Result<String, String> {
+    pub(super) fn expand(&mut self, text: &str, place: OptionKind<'_>) -> Result<String, String> {
         let mut expanded = String::with_capacity(text.len());
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -67,8 +67,10 @@ impl<'a> Expander<'a> {
                 inner.split_once('}').ok_or("`${` without `}`; write `$$` for a plain `$`")?;
             // If the variable is the whole string, its name can't be part of a secret.
             let is_whole = text.len() == reference.len() + "${}".len();
-            let value =
-                self.value(reference, if is_whole && place == Place::Secret { Place::Plain } else { place })?;
+            let value = self.value(
+                reference,
+                if is_whole && place == OptionKind::Secret { OptionKind::Plain } else { place },
+            )?;
             self.bytes_left = self
                 .bytes_left
                 .checked_sub(value.len())
@@ -80,7 +82,7 @@ impl<'a> Expander<'a> {
         Ok(expanded)
     }
 
-    fn value(&self, reference: &str, place: Place<'_>) -> Result<String, String> {
+    fn value(&self, reference: &str, place: OptionKind<'_>) -> Result<String, String> {
         let (name, default) = match reference.split_once(":-") {
             Some((name, default)) => (name, Some(default)),
             None => (reference, None),
@@ -99,7 +101,7 @@ impl<'a> Expander<'a> {
                  `${name}` inside [\"sh\", \"-c\", \"…\"]"
             )),
             (_, Some(default)) => Ok(default.to_owned()),
-            (None, None) if place == Place::Secret => Err(UNSET_IN_SECRET.to_owned()),
+            (None, None) if place == OptionKind::Secret => Err(UNSET_IN_SECRET.to_owned()),
             (None, None) => Err(format!(
                 "environment variable {name} is not set; set it, or write `${{{name}:-default}}`"
             )),
@@ -141,7 +143,7 @@ mod tests {
             ("${1A}", Err(MALFORMED)),
             ("${A-b}", Err(MALFORMED)),
         ] {
-            let expanded = Expander::new(&env).expand(text, Place::Plain);
+            let expanded = Expander::new(&env).expand(text, OptionKind::Plain);
             assert_eq!(expanded.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }
@@ -149,7 +151,7 @@ mod tests {
     #[test]
     fn limits_the_size_of_the_result() {
         let env = |_: &str| Some("x".repeat(1024 * 1024));
-        let err = Expander::new(&env).expand(&"${X}".repeat(100_000), Place::Plain).unwrap_err();
+        let err = Expander::new(&env).expand(&"${X}".repeat(100_000), OptionKind::Plain).unwrap_err();
         assert_eq!(err, "variables add more than 4194304 bytes");
     }
 }

@@ -18,7 +18,7 @@ const TAGS_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    entries: BTreeMap<(Group, Variant), Box<Entry>>,
+    entries: BTreeMap<(MemberGroup, Variant), Box<CacheEntry>>,
     /// Grows with each change that may concern any [provisional](Basis::Provisional) entry.
     generation: u64,
 }
@@ -33,13 +33,13 @@ pub(super) struct Inputs<'a> {
 
 /// The members that a name selects from.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Group {
+pub(super) enum MemberGroup {
     /// A service, in lower case.
     Service(String),
     Label(String),
 }
 
-/// The names of one group, in the order that [`Group::keys`] relies on.
+/// The names of one group, in the order that [`MemberGroup::keys`] relies on.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Variant {
     Endpoints,
@@ -50,7 +50,7 @@ enum Variant {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct CacheEntry {
     /// `None` while the endpoints are unknown.
     pub(super) records: Option<Records>,
     basis: Basis,
@@ -71,7 +71,7 @@ impl Cache {
         &mut self,
         instances: Instances<'_>,
         inputs: Inputs<'_>,
-        read: impl FnOnce(&mut Entry) -> T,
+        read: impl FnOnce(&mut CacheEntry) -> T,
     ) -> T {
         let key = key(instances);
         if let Some(entry) = self.entries.get_mut(&key) {
@@ -81,7 +81,7 @@ impl Cache {
             self.entries.remove(&key);
         }
 
-        let mut entry = Entry::new(instances, inputs, self.generation);
+        let mut entry = CacheEntry::new(instances, inputs, self.generation);
         let result = read(&mut entry);
         if self.has_room(&key, &entry, inputs.snapshot) {
             self.entries.insert(key, Box::new(entry));
@@ -90,8 +90,13 @@ impl Cache {
     }
 
     /// Whether to keep an entry. The members have to bound their number, whatever names the clients make up.
-    fn has_room(&self, (group, variant): &(Group, Variant), entry: &Entry, snapshot: &Snapshot) -> bool {
-        let Group::Service(service) = group else { return entry.len() > 1 };
+    fn has_room(
+        &self,
+        (group, variant): &(MemberGroup, Variant),
+        entry: &CacheEntry,
+        snapshot: &Snapshot,
+    ) -> bool {
+        let MemberGroup::Service(service) = group else { return entry.len() > 1 };
         let instances = snapshot.members.census().service(service).instances;
         match variant {
             Variant::Tagged(_) => self.entries.range(group.keys()).count() < instances.min(TAGS_MAX),
@@ -100,10 +105,10 @@ impl Cache {
     }
 
     /// Notes that a member of a group has changed, joined it or left it.
-    pub(super) fn mark(&mut self, group: &Group, member: &NodeName, snapshot: &Snapshot) {
-        let is_outdated = |key: &(Group, Variant), entry: &mut Box<Entry>| {
+    pub(super) fn mark(&mut self, group: &MemberGroup, member: &NodeName, snapshot: &Snapshot) {
+        let is_outdated = |key: &(MemberGroup, Variant), entry: &mut Box<CacheEntry>| {
             let size = match key {
-                (Group::Service(service), Variant::Endpoints | Variant::Peers) => {
+                (MemberGroup::Service(service), Variant::Endpoints | Variant::Peers) => {
                     snapshot.members.census().service(service).instances
                 }
                 _ => entry.len(),
@@ -122,18 +127,18 @@ impl Cache {
     }
 }
 
-fn key(instances: Instances<'_>) -> (Group, Variant) {
+fn key(instances: Instances<'_>) -> (MemberGroup, Variant) {
     match instances {
-        Instances::Service { name, tag: None } => (Group::service(name), Variant::Endpoints),
+        Instances::Service { name, tag: None } => (MemberGroup::service(name), Variant::Endpoints),
         Instances::Service { name, tag: Some(tag) } => {
-            (Group::service(name), Variant::Tagged(tag.to_owned()))
+            (MemberGroup::service(name), Variant::Tagged(tag.to_owned()))
         }
-        Instances::Peers(name) => (Group::service(name), Variant::Peers),
-        Instances::Node(name) => (Group::Label(dns_label(name)), Variant::Peers),
+        Instances::Peers(name) => (MemberGroup::service(name), Variant::Peers),
+        Instances::Node(name) => (MemberGroup::Label(dns_label(name)), Variant::Peers),
     }
 }
 
-impl Group {
+impl MemberGroup {
     /// Returns the groups that a member may be in.
     pub(super) fn all_of(member: &Member, snapshot: &Snapshot) -> Vec<Self> {
         let mut groups = Vec::from_iter(member.labels().map(Self::Label));
@@ -154,7 +159,7 @@ impl Group {
     }
 }
 
-impl Entry {
+impl CacheEntry {
     fn new(instances: Instances<'_>, inputs: Inputs<'_>, generation: u64) -> Self {
         let Inputs { snapshot, hosts, now } = inputs;
         let mut records = Records::default();

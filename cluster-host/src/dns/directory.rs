@@ -7,7 +7,7 @@ use hickory_proto::rr::RecordType;
 use tracing::warn;
 
 use super::{
-    cache::{Cache, Group, Inputs},
+    cache::{Cache, Inputs, MemberGroup},
     fingerprint::Fingerprint,
     hosts::Hosts,
     pool::Sample,
@@ -77,9 +77,9 @@ impl Directory {
     /// Notes a member's change in each group that it's in according to a snapshot.
     fn mark(&mut self, name: &NodeName, snapshot: &Snapshot) {
         let Some(member) = snapshot.members.get(name) else { return };
-        for group in Group::all_of(member, snapshot) {
+        for group in MemberGroup::all_of(member, snapshot) {
             self.cache.mark(&group, name, &self.snapshot);
-            if let (Group::Service(service), Some(fingerprint)) = (group, &mut self.fingerprint) {
+            if let (MemberGroup::Service(service), Some(fingerprint)) = (group, &mut self.fingerprint) {
                 fingerprint.mark(service);
             }
         }

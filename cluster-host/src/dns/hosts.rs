@@ -18,7 +18,7 @@ const LOOKUPS_MAX: usize = 8;
 /// The members' host names, their addresses, and which of them to look up next. It does no I/O.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
-    by_name: BTreeMap<String, Host>,
+    by_name: BTreeMap<String, HostEntry>,
     /// The names whose first lookup has yet to start. They go ahead of a round.
     new: BTreeSet<String>,
     /// Where the current round through all names continues, if there is one.
@@ -29,7 +29,7 @@ pub(super) struct Hosts {
 }
 
 #[derive(Debug, Default)]
-struct Host {
+struct HostEntry {
     /// The members that use the name. It's forgotten with the last of them.
     members: BTreeSet<NodeName>,
     /// The addresses from the last successful lookup, IPv4 first.

@@ -9,11 +9,11 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     addresses: Vec<SocketAddr>,
-    places: HashMap<SocketAddr, Place>,
+    places: HashMap<SocketAddr, PoolPlace>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct PoolPlace {
     /// Where the address is in the list.
     index: usize,
     /// How many instances have it.
@@ -30,7 +30,8 @@ pub(super) struct Sample {
 
 impl Pool {
     pub(super) fn add(&mut self, address: SocketAddr) {
-        let place = self.places.entry(address).or_insert(Place { index: self.addresses.len(), instances: 0 });
+        let place =
+            self.places.entry(address).or_insert(PoolPlace { index: self.addresses.len(), instances: 0 });
         if place.instances == 0 {
             self.addresses.push(address);
         }

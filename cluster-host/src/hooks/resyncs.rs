@@ -12,11 +12,11 @@ use super::cloud_event::{CloudEvent, EventOrigin};
 
 /// The resyncs that some hook is still delivering.
 #[derive(Debug, Default)]
-pub(super) struct Resyncs(Mutex<Vec<(Content, Weak<CloudEvent>)>>);
+pub(super) struct Resyncs(Mutex<Vec<(ResyncContent, Weak<CloudEvent>)>>);
 
 /// Everything that tells two resyncs apart, except their time. The cursor stands for the members.
 #[derive(Debug, PartialEq, Eq)]
-struct Content {
+struct ResyncContent {
     cursor: Cursor,
     is_complete: bool,
     is_isolated: bool,
@@ -34,7 +34,7 @@ impl Resyncs {
         origin: EventOrigin<'_>,
         time: SystemTime,
     ) -> Result<Arc<CloudEvent>, serde_json::Error> {
-        let content = Content {
+        let content = ResyncContent {
             cursor,
             is_complete: snapshot.is_complete(),
             is_isolated: snapshot.is_isolated,

@@ -27,7 +27,7 @@ use crate::{
     hooks::{HookRunner, Hooks},
     net::Listener,
     platform,
-    reload::{ActiveConfig, ConfigReloader, Fingerprint, ReloadTargets},
+    reload::{ActiveConfig, ConfigReloader, FileStamps, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
     state::{History, HoldDirectories, HoldFiles, PeersFile, RestoredState, StateError, StoreKey},
 };
@@ -71,7 +71,7 @@ pub(crate) struct HostBuilder {
     api: Vec<Listener>,
     probes: Option<Listener>,
     file: Option<PathBuf>,
-    read: Option<Fingerprint>,
+    read: Option<FileStamps>,
     incarnation: Option<u64>,
     members: Vec<Member>,
     update: NodeUpdate,
@@ -110,7 +110,7 @@ impl HostBuilder {
     /// Records what the files looked like before they were read, so that a copy that was still in progress causes a
     /// reload. By default, they count as unchanged.
     #[must_use]
-    pub(crate) fn files_read(mut self, read: Fingerprint) -> Self {
+    pub(crate) fn files_read(mut self, read: FileStamps) -> Self {
         self.read = Some(read);
         self
     }
@@ -220,7 +220,7 @@ impl HostBuilder {
         let config = resolved.config.clone();
         let active = Arc::new(ActiveConfig::new(resolved, Arc::clone(&handle.registry), targets));
         if let Some(file) = file {
-            let read = self.read.unwrap_or_else(|| Fingerprint::new(&file, handle.registry.directories()));
+            let read = self.read.unwrap_or_else(|| FileStamps::new(&file, handle.registry.directories()));
             let reloader =
                 ConfigReloader::new(&file, read, &config, Arc::clone(&active), Arc::clone(&handle.counters));
             handle.reloader = Some(Arc::new(reloader));

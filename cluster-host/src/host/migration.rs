@@ -12,7 +12,7 @@ use tracing::info;
 use crate::{
     config::{Config, former_state_home},
     platform,
-    state::{Content, HoldFiles, StoreKey, default_directory},
+    state::{HoldFiles, JournalContent, StoreKey, default_directory},
 };
 
 /// Where a daemon that runs next to its applications keeps things, as far as its config file doesn't say.
@@ -94,6 +94,6 @@ fn import_saved_hold(saved: &Member, name: HoldName, holds: &HoldFiles) {
 /// Returns the node that a state directory belongs to, and whether it was saved since the machine booted.
 fn former_node(directory: &Path, config: &Config) -> Option<(Arc<Member>, bool)> {
     let key = StoreKey { cluster: config.cluster.clone(), node: None, boot_id: platform::boot_id().ok() };
-    let content = Content::of_other_daemon(directory, &key)?;
+    let content = JournalContent::of_other_daemon(directory, &key)?;
     Some((Arc::clone(content.snapshot.local()?), content.is_same_boot))
 }

@@ -25,24 +25,24 @@ pub(crate) static LOG_QUEUE: LogQueue = LogQueue::new();
 
 #[derive(Debug)]
 pub(crate) struct LogQueue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
 /// Who has logged a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum LineOrigin {
     Daemon,
     Plugin,
 }
 
 /// Adds one origin's lines to a queue. Each write must be one whole line, as those of `tracing-subscriber` are.
 #[derive(Debug)]
-pub(crate) struct LineWriter(pub(crate) &'static LogQueue, pub(crate) Origin);
+pub(crate) struct LineWriter(pub(crate) &'static LogQueue, pub(crate) LineOrigin);
 
 #[derive(Debug)]
-struct State {
-    lines: VecDeque<(Origin, Vec<u8>)>,
+struct QueueState {
+    lines: VecDeque<(LineOrigin, Vec<u8>)>,
     /// The size of these lines, and of the one that is being written.
     bytes: usize,
     /// The plugins' part of that.
@@ -53,7 +53,7 @@ struct State {
 impl LogQueue {
     const fn new() -> Self {
         Self {
-            state: Mutex::new(State { lines: VecDeque::new(), bytes: 0, plugin_bytes: 0, dropped: 0 }),
+            state: Mutex::new(QueueState { lines: VecDeque::new(), bytes: 0, plugin_bytes: 0, dropped: 0 }),
             changed: Condvar::new(),
         }
     }
@@ -81,7 +81,7 @@ impl LogQueue {
 
             let mut state = self.state.lock();
             state.bytes -= line.len();
-            if origin == Origin::Plugin {
+            if origin == LineOrigin::Plugin {
                 state.plugin_bytes -= line.len();
             }
             drop(state);
@@ -91,15 +91,15 @@ impl LogQueue {
 
     /// Adds one of the daemon's own lines, or drops it if the queue is full. Never blocks.
     pub(crate) fn push(&self, line: &[u8]) {
-        self.push_from(Origin::Daemon, line);
+        self.push_from(LineOrigin::Daemon, line);
     }
 
     /// Like [`Self::push`], for a line of either origin.
-    pub(crate) fn push_from(&self, origin: Origin, line: &[u8]) {
+    pub(crate) fn push_from(&self, origin: LineOrigin, line: &[u8]) {
         let mut state = self.state.lock();
         let is_full = match origin {
-            Origin::Daemon => state.bytes - state.plugin_bytes >= QUEUE_BYTES_MAX,
-            Origin::Plugin => state.plugin_bytes >= PLUGIN_BYTES_MAX,
+            LineOrigin::Daemon => state.bytes - state.plugin_bytes >= QUEUE_BYTES_MAX,
+            LineOrigin::Plugin => state.plugin_bytes >= PLUGIN_BYTES_MAX,
         };
         if is_full {
             state.dropped += 1;
@@ -107,7 +107,7 @@ impl LogQueue {
         }
 
         state.bytes += line.len();
-        if origin == Origin::Plugin {
+        if origin == LineOrigin::Plugin {
             state.plugin_bytes += line.len();
         }
         state.lines.push_back((origin, line.to_vec()));
@@ -174,7 +174,7 @@ mod tests {
         let queue = LogQueue::new();
         let line = [b'x'; 1024];
         for _ in 0..10_000 {
-            queue.push_from(Origin::Plugin, &line);
+            queue.push_from(LineOrigin::Plugin, &line);
         }
         let dropped = queue.dropped();
         assert_eq!(dropped, 10_000 - 1024);

@@ -12,7 +12,7 @@ use super::{
     StateError,
     crashes::Crashes,
     journal::{HeaderState, Journal, Saved},
-    load::{Content, RestoredState},
+    load::{JournalContent, RestoredState},
     saver::{Assignment, SaveStatus, Saver},
 };
 
@@ -60,7 +60,7 @@ impl History {
         let journal = Journal { directory, key, crashes: Crashes::default(), open: None };
         let (saver, is_cleared) = Saver::start(journal, &content).map_err(StateError::Thread)?;
 
-        let Content { snapshot, sources, events, mut crashes, retention, has_stopped, .. } = content;
+        let JournalContent { snapshot, sources, events, mut crashes, retention, has_stopped, .. } = content;
         let revision = snapshot.revision;
         let members = snapshot.members.len();
         let epoch = match content.epoch {

@@ -32,12 +32,12 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 pub(crate) struct RestoredState {
     pub(super) directory: StateDirectory,
     pub(super) key: StoreKey,
-    pub(crate) content: Content,
+    pub(crate) content: JournalContent,
 }
 
 /// What could be read of a journal.
 #[derive(Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct JournalContent {
     /// The members as of the last saved event.
     pub(crate) snapshot: Snapshot,
     pub(crate) sources: Sources,
@@ -71,8 +71,8 @@ impl RestoredState {
         let directory = StateDirectory::lock(path)?;
         let content = match File::open(directory.journal()) {
             Ok(file) => read(BufReader::new(file.take(FILE_BYTES_MAX)), &directory, &key)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
-            Err(error) => Content::unreadable(error.to_string()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => JournalContent::default(),
+            Err(error) => JournalContent::unreadable(error.to_string()),
         };
 
         if let Some(reason) = &content.damage {
@@ -83,23 +83,27 @@ impl RestoredState {
     }
 }
 
-fn read(mut file: impl BufRead, directory: &StateDirectory, key: &StoreKey) -> Result<Content, StateError> {
+fn read(
+    mut file: impl BufRead,
+    directory: &StateDirectory,
+    key: &StoreKey,
+) -> Result<JournalContent, StateError> {
     let mut line = Vec::new();
     if let Err(error) = file.read_until(b'\n', &mut line) {
-        return Ok(Content::unreadable(error.to_string()));
+        return Ok(JournalContent::unreadable(error.to_string()));
     }
     if record::parse::<FormatNumber>(&line).is_some_and(|header| header.format > FORMAT) {
         let copy = directory.keep_copy("newer");
         let help = "if this node was drained or had attributes set at run time, set them again";
         warn!(copy = %copy.display(), help, "saved state has a newer format; starting without it");
-        return Ok(Content::default());
+        return Ok(JournalContent::default());
     }
     let Some(header) = record::parse::<Header>(&line) else {
-        return Ok(Content::unreadable("the first line is not valid".to_owned()));
+        return Ok(JournalContent::unreadable("the first line is not valid".to_owned()));
     };
     check_key(&header, key, directory.path())?;
 
-    let mut content = Content { length: line.len() as u64, ..Content::default() };
+    let mut content = JournalContent { length: line.len() as u64, ..JournalContent::default() };
     content.apply_header(header, key);
     if let Err(error) = content.read_entries(file, key) {
         content.damage = Some(error.to_string());
@@ -135,7 +139,7 @@ fn check_key(header: &Header, key: &StoreKey, path: &Path) -> Result<(), StateEr
     Ok(())
 }
 
-impl Content {
+impl JournalContent {
     /// Reads another daemon's journal, without locking or changing anything. Returns `None` if there is none for this key.
     pub(crate) fn of_other_daemon(directory: &Path, key: &StoreKey) -> Option<Self> {
         let mut file = BufReader::new(File::open(directory.join(JOURNAL)).ok()?.take(FILE_BYTES_MAX));

@@ -18,7 +18,7 @@ use super::{
     StateHealth,
     crashes::Crashes,
     journal::{Journal, OpenJournal, Saved, Written},
-    load::Content,
+    load::JournalContent,
 };
 use crate::{clock, io::pace::Pace};
 
@@ -36,7 +36,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Saver {
     orders: Arc<SharedOrders>,
-    progress: watch::Receiver<Progress>,
+    progress: watch::Receiver<SaveProgress>,
 }
 
 /// What the thread needs once the epoch is decided.
@@ -54,7 +54,7 @@ pub(crate) struct SaveStatus(Option<Observer>);
 
 #[derive(Debug, Clone)]
 struct Observer {
-    progress: watch::Receiver<Progress>,
+    progress: watch::Receiver<SaveProgress>,
     orders: Arc<SharedOrders>,
 }
 
@@ -71,17 +71,17 @@ struct Orders {
     unsaved: Option<LogSettings>,
     /// The last event that a command has waited for.
     awaited_revision: u64,
-    end: Option<End>,
+    end: Option<SaverEnd>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum SaverEnd {
     CleanStop,
     Abandoned,
 }
 
 #[derive(Debug, Default)]
-struct Progress {
+struct SaveProgress {
     /// The last event that is on disk.
     revision: u64,
     /// When the write in flight began.
@@ -92,21 +92,21 @@ struct Progress {
 }
 
 /// The thread's side.
-struct Worker {
+struct SaverThread {
     // Fields are dropped in order, so the directory is unlocked by the time that `progress` closes.
     journal: Journal,
     orders: Arc<SharedOrders>,
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<SaveProgress>,
 }
 
 impl Saver {
     /// Starts the thread for a journal with this content. Also returns whether it had the mark of a clean stop, and that
     /// was cleared promptly.
-    pub(super) fn start(journal: Journal, content: &Content) -> io::Result<(Self, bool)> {
+    pub(super) fn start(journal: Journal, content: &JournalContent) -> io::Result<(Self, bool)> {
         let revision = content.snapshot.revision;
-        let (sender, progress) = watch::channel(Progress { revision, ..Progress::default() });
+        let (sender, progress) = watch::channel(SaveProgress { revision, ..SaveProgress::default() });
         let orders = Arc::<SharedOrders>::default();
-        let mut worker = Worker { journal, orders: Arc::clone(&orders), progress: sender };
+        let mut worker = SaverThread { journal, orders: Arc::clone(&orders), progress: sender };
 
         let length = content.epoch.map(|_| content.length);
         let (reopening, reopened) = mpsc::channel();
@@ -142,7 +142,7 @@ impl Saver {
     pub(super) async fn close(mut self, settings: LogSettings) {
         self.orders.change(|orders| {
             orders.unsaved = Some(settings);
-            orders.end = Some(End::CleanStop);
+            orders.end = Some(SaverEnd::CleanStop);
         });
         while self.progress.changed().await.is_ok() {}
     }
@@ -150,7 +150,7 @@ impl Saver {
 
 impl Drop for Saver {
     fn drop(&mut self) {
-        self.orders.change(|orders| orders.end = orders.end.or(Some(End::Abandoned)));
+        self.orders.change(|orders| orders.end = orders.end.or(Some(SaverEnd::Abandoned)));
     }
 }
 
@@ -165,7 +165,7 @@ impl SaveStatus {
         orders.change(|orders| orders.awaited_revision = orders.awaited_revision.max(revision));
 
         let is_decided =
-            |it: &Progress| it.revision >= revision || it.health(clock::now().instant).reason().is_some();
+            |it: &SaveProgress| it.revision >= revision || it.health(clock::now().instant).reason().is_some();
         drop(timeout(WRITE_MAX, progress.wait_for(is_decided)).await);
 
         let progress = progress.borrow();
@@ -193,7 +193,7 @@ impl SharedOrders {
     fn next(&self) -> Option<(LogSettings, bool)> {
         let mut orders = self.orders.lock();
         self.changed.wait_while(&mut orders, |it| it.unsaved.is_none() && it.end.is_none());
-        Some((orders.unsaved.take()?, orders.end == Some(End::CleanStop)))
+        Some((orders.unsaved.take()?, orders.end == Some(SaverEnd::CleanStop)))
     }
 
     /// Lets changes collect for a while, unless the daemon stops, or a command waits for an event after `saved_revision`.
@@ -213,7 +213,7 @@ impl SharedOrders {
     }
 }
 
-impl Progress {
+impl SaveProgress {
     fn health(&self, now: Instant) -> StateHealth {
         let waited = now.saturating_duration_since(self.writing_since.unwrap_or(now));
         if let Some(error) = &self.error {
@@ -246,7 +246,7 @@ impl Progress {
     }
 }
 
-impl Worker {
+impl SaverThread {
     fn run(mut self, file: Option<File>) {
         let Some(Assignment { log, crashes, saved }) = self.orders.assignment() else { return };
         self.journal.crashes = crashes;
@@ -283,7 +283,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_pause_ends_when_a_command_waits_or_the_daemon_stops() {
-        let (sender, progress) = watch::channel(Progress::default());
+        let (sender, progress) = watch::channel(SaveProgress::default());
         let saver = Saver { orders: Arc::default(), progress };
         let orders = Arc::clone(&saver.orders);
         thread::spawn(move || {
@@ -303,7 +303,7 @@ mod tests {
     fn a_long_write_is_slow_and_then_failing_and_is_forgotten_after_a_minute() {
         let began = clock::now().instant;
         let after = |seconds| began + Duration::from_secs(seconds);
-        let mut progress = Progress { writing_since: Some(began), ..Progress::default() };
+        let mut progress = SaveProgress { writing_since: Some(began), ..SaveProgress::default() };
         assert_eq!([0, 2, 6].map(|it| progress.health(after(it)).as_str()), ["saved", "slow", "failing"]);
 
         progress.finish(None, after(7));

@@ -3,13 +3,13 @@
 //! Replaying a recorded datagram must have no effect, and we can't trust wall clocks. Two daemons therefore start
 //! with a handshake, after which each datagram carries a counter that a sliding window accepts only once.
 
-mod endpoint;
+mod peer_address;
 mod session;
 mod version;
 mod window;
 
 pub use self::{
-    endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
+    peer_address::{DATAGRAM_BYTES_MAX, PeerAddress, Transport},
     session::{Received, Rejection, Sessions, Transmit},
     version::Version,
 };

@@ -22,7 +22,7 @@
 use std::{collections::VecDeque, time::Instant};
 
 use self::{
-    backlog::Backlog, context::Context, leaving::Leaving, machines::Machines, namesakes::Namesakes,
+    backlog::DatagramBacklog, context::Context, leaving::Leaving, machines::Machines, namesakes::Namesakes,
     news::News, observing::Observing, probing::Probing, repair::Repair, search::Search,
 };
 pub use self::{backlog::QueuedDatagrams, namesakes::NameConflict};
@@ -62,7 +62,7 @@ pub struct Detector {
     leaving: Leaving,
     namesakes: Namesakes,
     /// Set while datagrams arrive faster than we read them.
-    backlog: Option<Backlog>,
+    backlog: Option<DatagramBacklog>,
 
     interval: Interval,
     /// When the current round ends. Rounds only run while there are probes, or copies of news.

@@ -13,7 +13,7 @@ use cluster_core::{Node, NodeName, TopologyName};
 use crate::{
     ConnectionTest, DatagramResult, Description, DiscoveryOptions, Message, Options, Protocol, Seed,
     WatchedMember,
-    datagram::{Endpoint, Sessions, Version},
+    datagram::{PeerAddress, Sessions, Version},
     message::{Ack, Body, Nack, Ping},
 };
 
@@ -61,7 +61,7 @@ pub fn failure_detector(mut input: &[u8]) {
         (record, input) = rest.split_at(rest.len().min(usize::from(*length)));
         drop(minicbor::decode::<Version>(record).map(|version| version.to_string()));
 
-        let from = if length % 2 == 0 { Endpoint::udp(PEER) } else { Endpoint::tcp(PEER) };
+        let from = if length % 2 == 0 { PeerAddress::udp(PEER) } else { PeerAddress::tcp(PEER) };
         assert_ne!(protocol.handle_datagram(from, record, now), DatagramResult::Accepted);
         if let Some(mut message) = Message::decode(record) {
             // The fuzzer cannot guess the number of a ping, so its number is the age of the ping.

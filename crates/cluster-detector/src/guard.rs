@@ -35,7 +35,7 @@ use tracing::debug;
 use self::{gate::Gate, participants::Participants, poll::Poll, roster::Roster, vote::Vote};
 pub use self::{output::GuardOutput, participants::Participation, poll::ConnectionTest};
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     detector::Detector,
     message::{Body, GuardMessage, Message, NodeId, Summary},
     output::PeerEvent,
@@ -64,18 +64,18 @@ pub struct Guard {
     /// Earliest time of the next poll for a dial.
     resumes_at: Option<Instant>,
     /// The running test: when it began, and the requests that it will answer.
-    test: Option<(Instant, Requests)>,
-    waiting: Requests,
+    test: Option<(Instant, TestRequests)>,
+    waiting: TestRequests,
     outputs: VecDeque<GuardOutput>,
 }
 
 /// Last request of each daemon, including the local one.
-type Requests = BTreeMap<NodeId, Request>;
+type TestRequests = BTreeMap<NodeId, TestRequest>;
 
 #[derive(Debug, Clone, Copy)]
-struct Request {
+struct TestRequest {
     /// `None` for the local daemon.
-    from: Option<Endpoint>,
+    from: Option<PeerAddress>,
     poll: u32,
     is_vote: bool,
 }
@@ -92,7 +92,7 @@ impl Guard {
             polls: 0,
             resumes_at: None,
             test: None,
-            waiting: Requests::new(),
+            waiting: TestRequests::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -114,7 +114,7 @@ impl Guard {
     /// keep the member up. So that verdict triggers a connection test, whose ping ends the dead connection.
     pub(crate) fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
         if liveness == Liveness::Stopped {
-            self.waiting.entry(detector.id()).or_insert(Request {
+            self.waiting.entry(detector.id()).or_insert(TestRequest {
                 from: None,
                 poll: self.polls,
                 is_vote: false,
@@ -185,7 +185,7 @@ impl Guard {
     pub(crate) fn handle_message(
         &mut self,
         detector: &Detector,
-        from: Endpoint,
+        from: PeerAddress,
         message: &Message,
         now: Instant,
     ) {
@@ -204,7 +204,7 @@ impl Guard {
                 // Requests arrive in several copies. A new one has to wait for a test that begins after it.
                 let running = self.test.as_ref().and_then(|(_, requests)| requests.get(&sender));
                 if running.is_none_or(|request| request.poll != poll) && self.waiting.len() < REQUESTS_MAX {
-                    self.waiting.insert(sender, Request { from: Some(from), poll, is_vote });
+                    self.waiting.insert(sender, TestRequest { from: Some(from), poll, is_vote });
                 }
             }
             GuardMessage::Answer { poll, summary } => {
@@ -243,7 +243,7 @@ impl Guard {
             self.outputs.extend(self.vote.handle_poll(detector, &self.roster, *leader, &test, now));
         }
 
-        for Request { from, poll, .. } in requests.into_values() {
+        for TestRequest { from, poll, .. } in requests.into_values() {
             match (from, &mut self.poll) {
                 (Some(from), _) => {
                     detector.send(vec![from; COPIES], Body::Guard(GuardMessage::Answer { poll, summary }));
@@ -336,7 +336,7 @@ impl Guard {
             }
             self.polls = self.polls.wrapping_add(1);
             self.poll = Some(Poll::new(self.polls, is_vote, deadline));
-            self.waiting.insert(detector.id(), Request { from: None, poll: self.polls, is_vote });
+            self.waiting.insert(detector.id(), TestRequest { from: None, poll: self.polls, is_vote });
         }
     }
 
@@ -352,8 +352,8 @@ impl Guard {
 }
 
 fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
-    let endpoints = detector.endpoints(ids);
-    detector.send(endpoints.repeat(COPIES), Body::Guard(message));
+    let destinations = detector.destinations(ids);
+    detector.send(destinations.repeat(COPIES), Body::Guard(message));
 }
 
 /// Whether we've heard from no daemon for so long that, by the end of a test, the outage would exceed the timeout.

@@ -13,7 +13,7 @@ use crate::route::Location;
 /// [`Hosts::poll_lookup`].
 #[derive(Debug, Default)]
 pub struct Hosts {
-    nodes: BTreeMap<NodeName, Entry>,
+    nodes: BTreeMap<NodeName, HostEntry>,
     /// Nodes that are queued for a lookup.
     waiting: VecDeque<NodeName>,
 }
@@ -28,7 +28,7 @@ pub struct Lookup {
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct HostEntry {
     /// See [`Lookup::hosts`].
     hosts: Vec<String>,
     location: Location,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use cluster_core::{NodeName, Observation, Suspicion};
 
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Message, NodeId},
 };
 
@@ -14,7 +14,7 @@ use crate::{
 #[expect(clippy::large_enum_variant, reason = "nearly all outputs are messages")]
 pub(crate) enum Output {
     /// Send a message to each of these addresses.
-    Send(Vec<Endpoint>, Message),
+    Send(Vec<PeerAddress>, Message),
     /// Test a TCP port.
     Connect(NodeId, SocketAddr),
     /// Tell the membership about this result.

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use cluster_core::NodeName;
 
 use crate::{
-    datagram::{Endpoint, Transport},
+    datagram::{PeerAddress, Transport},
     message::{Ack, Body, Description, Message, NodeId, Ping, PingRequest, Revision, Target},
     ping_number::PingNumber,
 };
@@ -56,11 +56,11 @@ impl PathTest {
 
     /// Returns the messages for the paths that haven't passed yet. Send them repeatedly, since some may get lost.
     #[must_use]
-    pub fn messages(&self) -> Vec<(Endpoint, Message)> {
+    pub fn messages(&self) -> Vec<(PeerAddress, Message)> {
         let mut messages = Vec::new();
         let mut add = |address, transport, body| {
             let message = Message::new(NodeId::ANONYMOUS, None, Revision::default(), body);
-            messages.push((Endpoint { address, transport }, message));
+            messages.push((PeerAddress { address, transport }, message));
         };
 
         let number = PingNumber::default();
@@ -81,7 +81,7 @@ impl PathTest {
     }
 
     /// Records the path that a reply proves to work.
-    pub fn handle_message(&mut self, from: Endpoint, message: &Message) {
+    pub fn handle_message(&mut self, from: PeerAddress, message: &Message) {
         for (name, (_, paths)) in self.peers.iter_mut().filter(|(_, (address, _))| *address == from.address) {
             let is_peer = NodeId::of(name) == message.sender;
             let (passed, transport) = match &message.body {

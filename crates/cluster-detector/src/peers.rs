@@ -67,7 +67,7 @@ impl Peers {
     }
 
     /// Returns the peers that are alive.
-    pub(crate) fn living(&self) -> impl Iterator<Item = &Peer> {
+    pub(crate) fn alive_peers(&self) -> impl Iterator<Item = &Peer> {
         self.alive.iter().filter_map(|id| self.get(*id))
     }
 

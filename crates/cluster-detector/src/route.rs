@@ -10,7 +10,7 @@ use std::{
 
 use cluster_core::{Node, host_and_port};
 
-use crate::datagram::{Endpoint, Transport};
+use crate::datagram::{PeerAddress, Transport};
 
 /// How many addresses a node can announce, and how many a member is probed at.
 pub const ADDRESSES_MAX: usize = 16;
@@ -70,7 +70,7 @@ pub(crate) enum PingScope {
 
 /// How good an address is, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum AddressRank {
     /// The address that the daemon has configured for itself.
     Advertised,
     /// One of the machine's known addresses, with one of the usual ports.
@@ -165,7 +165,7 @@ impl Route {
     }
 
     /// Notes where a message came from. Returns whether that is a new address, and at least as good as the current one.
-    pub(crate) fn handle_message(&mut self, from: Endpoint, is_answer: bool, first_port: u16) -> bool {
+    pub(crate) fn handle_message(&mut self, from: PeerAddress, is_answer: bool, first_port: u16) -> bool {
         self.udp.handle_message(from.transport, is_answer);
         if from.transport == Transport::Tcp {
             return false;
@@ -177,10 +177,10 @@ impl Route {
     }
 
     /// Whether a source is a TCP connection that the peer has opened. It does not show that the peer can be reached.
-    pub(crate) fn is_inbound(&self, from: Endpoint, first_port: u16) -> bool {
+    pub(crate) fn is_inbound(&self, from: PeerAddress, first_port: u16) -> bool {
         from.transport == Transport::Tcp
             && self.address != Some(from.address)
-            && self.rank(from.address, first_port) == Rank::Other
+            && self.rank(from.address, first_port) == AddressRank::Other
     }
 
     /// Whether an address ranks no higher than the current one.
@@ -189,7 +189,7 @@ impl Route {
     }
 
     /// Whether a datagram comes from another IP address than the last one, of a peer that has several.
-    pub(crate) fn has_moved(&self, from: Endpoint) -> bool {
+    pub(crate) fn has_moved(&self, from: PeerAddress) -> bool {
         from.transport == Transport::Udp
             && self.location.hosts.len() > 1
             && self.source.is_none_or(|source| source.ip() != from.address.ip())
@@ -199,7 +199,7 @@ impl Route {
     /// address isn't the peer's own, returns better ones to try.
     pub(crate) fn handle_answer(
         &mut self,
-        from: Endpoint,
+        from: PeerAddress,
         is_in_doubt: bool,
         first_port: u16,
     ) -> Vec<SocketAddr> {
@@ -209,7 +209,7 @@ impl Route {
         }
 
         let previous = self.address.replace(from.address);
-        if previous == Some(from.address) || self.rank(from.address, first_port) != Rank::Other {
+        if previous == Some(from.address) || self.rank(from.address, first_port) != AddressRank::Other {
             return Vec::new();
         }
 
@@ -221,7 +221,7 @@ impl Route {
 
     /// Returns the daemon's port at the other addresses that its node announces. If the peer `is_known`, that only
     /// happens when they change.
-    pub(crate) fn take_other_networks(&mut self, node: &Node, is_known: bool) -> Vec<Endpoint> {
+    pub(crate) fn take_other_networks(&mut self, node: &Node, is_known: bool) -> Vec<PeerAddress> {
         let addresses = node.addresses().take(ADDRESSES_MAX);
         let hosts: BTreeSet<IpAddr> = addresses.filter_map(|it| host_and_port(it).0.parse().ok()).collect();
         if hosts.len() < 2 || (is_known && hosts == self.pinged_hosts) {
@@ -231,7 +231,7 @@ impl Route {
 
         self.pinged_hosts = hosts;
         let others = self.pinged_hosts.iter().filter(|host| **host != current.ip());
-        others.map(|host| Endpoint::udp((*host, current.port()).into())).collect()
+        others.map(|host| PeerAddress::udp((*host, current.port()).into())).collect()
     }
 
     /// Returns the destinations of a ping, the best one first.
@@ -271,15 +271,15 @@ impl Route {
         self.address.is_none_or(|current| self.rank(address, first_port) <= self.rank(current, first_port))
     }
 
-    fn rank(&self, address: SocketAddr, first_port: u16) -> Rank {
+    fn rank(&self, address: SocketAddr, first_port: u16) -> AddressRank {
         if Some(address) == self.location.advertised {
-            Rank::Advertised
+            AddressRank::Advertised
         } else if self.location.hosts.contains(&address.ip())
             && address.port().wrapping_sub(first_port) < PORTS
         {
-            Rank::Own
+            AddressRank::Own
         } else {
-            Rank::Other
+            AddressRank::Other
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use crate::{
     Detector,
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Body, ITEMS_MAX, Message, Secrets},
     route::as_seen_from,
 };
@@ -39,12 +39,12 @@ impl SecretSurvey {
     /// Asks those daemons.
     pub(crate) fn ask(&self, detector: &mut Detector) {
         let waiting = self.reports.iter().filter(|(_, report)| report.is_none());
-        let to = detector.endpoints_at(waiting.map(|(address, _)| *address));
+        let to = detector.destinations_at(waiting.map(|(address, _)| *address));
         detector.send(to, Body::SecretsRequest);
     }
 
     /// Handles the messages that belong to a survey.
-    pub(crate) fn handle_message(&mut self, detector: &mut Detector, from: Endpoint, message: &Message) {
+    pub(crate) fn handle_message(&mut self, detector: &mut Detector, from: PeerAddress, message: &Message) {
         match &message.body {
             // If we're a watcher, the members name us too, and we end up asking ourselves. Drop that entry.
             Some(Body::SecretsRequest) if detector.is_own(message) => {

@@ -9,7 +9,7 @@ use cluster_core::{Event, EventKind, Instances, NodeName, membership::Dials};
 use cluster_detector::{DatagramResult, SuspicionEvent};
 use parking_lot::Mutex;
 
-use crate::{address_problem::AddressProblem, demand::Demand};
+use crate::{address_problem::AddressProblem, requested_services::RequestedServices};
 
 /// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
@@ -34,7 +34,7 @@ pub struct Counters {
     pub datagrams: Tally,
     /// The suspicions that were raised, refuted and confirmed.
     pub suspicions: Tally,
-    demand: Mutex<Demand>,
+    requested_services: Mutex<RequestedServices>,
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
     pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
@@ -54,7 +54,7 @@ impl Default for Counters {
             events: Tally::new(&EVENT_KINDS.map(EventKind::as_str)),
             datagrams: Tally::new(&DatagramResult::LABELS),
             suspicions: Tally::new(&SuspicionEvent::ALL.map(SuspicionEvent::as_str)),
-            demand: Mutex::default(),
+            requested_services: Mutex::default(),
             dials: Mutex::default(),
             connector_restarts: Mutex::default(),
             old_daemons: Mutex::default(),
@@ -69,17 +69,17 @@ impl Default for Counters {
 impl Counters {
     /// Records that someone has asked for endpoints. Only then does the engine test the members' addresses.
     pub fn endpoints_requested(&self, instances: Instances<'_>) {
-        self.demand.lock().add(instances);
+        self.requested_services.lock().add(instances);
     }
 
     /// Whether anyone has asked for endpoints.
     pub fn serves_endpoints(&self) -> bool {
-        *self.demand.lock() != Demand::None
+        *self.requested_services.lock() != RequestedServices::None
     }
 
     /// Returns which endpoints have been asked for.
-    pub fn demand(&self) -> Demand {
-        self.demand.lock().clone()
+    pub fn requested_services(&self) -> RequestedServices {
+        self.requested_services.lock().clone()
     }
 
     /// Returns how often each connector has restarted.
@@ -122,7 +122,7 @@ impl Counters {
     }
 
     /// Sets the number of successful and failed connection attempts.
-    pub fn dialled(&self, dials: Dials) {
+    pub fn dialed(&self, dials: Dials) {
         *self.dials.lock() = dials;
     }
 

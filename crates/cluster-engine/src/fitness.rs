@@ -22,7 +22,7 @@ pub(crate) enum Fitness {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sign {
     /// A strategy has sent a status or an empty partial list. Even an error may well be the source's fault.
-    Life,
+    Activity,
     /// A strategy has reported nodes, or a connector has answered.
     Work,
     /// It was refused, crashed, panicked or had to be killed.
@@ -33,10 +33,12 @@ impl Fitness {
     pub(crate) fn after(self, sign: Sign, now: Instant) -> Self {
         match (self, sign) {
             (_, Sign::Breakdown) => Self::Broken,
-            (Self::Broken, Sign::Life) => Self::Runs { from: now + PROBATION },
-            (Self::Runs { .. }, Sign::Life) => self,
+            (Self::Broken, Sign::Activity) => Self::Runs { from: now + PROBATION },
+            (Self::Runs { .. }, Sign::Activity) => self,
             (Self::Runs { from }, Sign::Work) => Self::Runs { from: from.min(now) },
-            (Self::Unknown, Sign::Life | Sign::Work) | (Self::Broken, Sign::Work) => Self::Runs { from: now },
+            (Self::Unknown, Sign::Activity | Sign::Work) | (Self::Broken, Sign::Work) => {
+                Self::Runs { from: now }
+            }
         }
     }
 
@@ -55,9 +57,9 @@ mod tests {
         let now = clock::now().instant;
         let later = |seconds| now + Duration::from_secs(seconds);
         assert!(!Fitness::Unknown.runs(later(60)));
-        assert!(Fitness::Unknown.after(Sign::Life, now).runs(now));
+        assert!(Fitness::Unknown.after(Sign::Activity, now).runs(now));
 
-        let restarted = Fitness::Unknown.after(Sign::Breakdown, now).after(Sign::Life, now);
+        let restarted = Fitness::Unknown.after(Sign::Breakdown, now).after(Sign::Activity, now);
         assert_eq!([9, 10].map(|seconds| restarted.runs(later(seconds))), [false, true]);
         assert!(restarted.after(Sign::Work, later(1)).runs(later(1)));
         assert!(!restarted.after(Sign::Breakdown, later(1)).runs(later(60)));

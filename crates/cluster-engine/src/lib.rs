@@ -19,7 +19,6 @@ mod check;
 pub mod clock;
 pub mod controller;
 mod counters;
-mod demand;
 mod desired;
 mod driver;
 mod endpoints;
@@ -32,6 +31,7 @@ pub mod limits;
 mod local_id;
 pub mod net;
 mod platform;
+mod requested_services;
 mod restart;
 mod retention;
 mod roles;
@@ -52,7 +52,6 @@ pub use self::{
         UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, seed_addresses,
     },
     counters::{Counters, Tally},
-    demand::Demand,
     desired::{
         DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions, DisconnectAfter,
         ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange, UNPROTECTED,
@@ -65,6 +64,7 @@ pub use self::{
     holds::{HoldName, Holds},
     identity::Identity,
     local_id::LocalId,
+    requested_services::RequestedServices,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},
     roles::{RoleCheck, RoleChecks, RoleResult},

@@ -13,9 +13,14 @@ pub trait RoleCheck: fmt::Debug + Send + Sync {
     /// Returns the check's settings. Checks with the same ones keep running when a new state is applied.
     fn identity(&self) -> Identity;
 
-    /// Checks repeatedly until the future is dropped, and sends the first result and each change. `has_held` is whether
+    /// Checks repeatedly until the future is dropped, and sends the first result and each change. `was_active` is whether
     /// the node has had the role so far. The future shares the failure detector's thread, so it must not block.
-    fn run(&self, role: String, has_held: bool, results: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()>;
+    fn run(
+        &self,
+        role: String,
+        was_active: bool,
+        results: mpsc::Sender<RoleResult>,
+    ) -> BoxFuture<'static, ()>;
 }
 
 /// The checks of a node's roles, by name.
@@ -27,5 +32,5 @@ pub struct RoleResult {
     /// The role's name.
     pub role: String,
     /// Whether the node has it.
-    pub is_held: bool,
+    pub is_active: bool,
 }

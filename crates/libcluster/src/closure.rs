@@ -22,7 +22,7 @@ use tracing::{Instrument as _, Span};
 
 use self::session::Request;
 pub use self::{lookup::Discovered, session::Peer};
-pub(crate) use self::{lookup::Lookup, session::Connect};
+pub(crate) use self::{lookup::LookupClosure, session::Connect};
 
 /// What `status` and the log call such a strategy or connector.
 const NAME: &str = "closure";
@@ -30,7 +30,7 @@ const NAME: &str = "closure";
 /// A closure, and what it's for.
 #[derive(Clone)]
 pub(crate) enum Closure {
-    Lookup { lookup: Lookup, interval: Duration },
+    Lookup { lookup: LookupClosure, interval: Duration },
     Connect(Connect),
 }
 

@@ -10,7 +10,7 @@ use libcluster_engine::{
 };
 use tracing::warn;
 
-use crate::closure::{Closure, Connect, Discovered, Lookup, Peer};
+use crate::closure::{Closure, Connect, Discovered, LookupClosure, Peer};
 
 /// The default time between two lookups, as in Elixir's libcluster.
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
@@ -38,8 +38,8 @@ const DURATION_MAX: Duration = Duration::from_hours(24);
 pub struct Topology {
     pub(crate) seeds: Vec<String>,
     /// These two hold at most one entry. A second one is kept so that it can be refused rather than ignored.
-    sources: Vec<Source>,
-    connectors: Vec<Connector>,
+    sources: Vec<StrategyChoice>,
+    connectors: Vec<ConnectorChoice>,
     /// `None` leaves it to the kind of source.
     is_complete_list: Option<bool>,
     interval: Option<Duration>,
@@ -48,13 +48,13 @@ pub struct Topology {
 }
 
 #[derive(Clone)]
-enum Source {
+enum StrategyChoice {
     Plugin(Configured),
-    Closure(Lookup),
+    Closure(LookupClosure),
 }
 
 #[derive(Clone)]
-enum Connector {
+enum ConnectorChoice {
     Plugin(Configured),
     Closure(Connect),
 }
@@ -79,7 +79,7 @@ impl Topology {
     /// Gossip and registries carry each node's own name. Any other strategy only says where to look: its nodes are
     /// [seeds](Self::seeds), whatever it calls them, so they need to share the failure detector's port.
     pub fn strategy(mut self, strategy: impl Into<Configured>) -> Self {
-        self.sources.push(Source::Plugin(strategy.into()));
+        self.sources.push(StrategyChoice::Plugin(strategy.into()));
         self
     }
 
@@ -93,7 +93,7 @@ impl Topology {
         T: Discovered,
         E: Into<Box<dyn Error>> + 'static,
     {
-        self.sources.push(Source::Closure(Lookup::new(lookup)));
+        self.sources.push(StrategyChoice::Closure(LookupClosure::new(lookup)));
         self
     }
 
@@ -126,13 +126,13 @@ impl Topology {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<Box<dyn Error>> + 'static,
     {
-        self.connectors.push(Connector::Closure(Connect::new(session)));
+        self.connectors.push(ConnectorChoice::Closure(Connect::new(session)));
         self
     }
 
     /// Connects the members with a plugin's connector instead of a closure.
     pub fn connector(mut self, connector: impl Into<Configured>) -> Self {
-        self.connectors.push(Connector::Plugin(connector.into()));
+        self.connectors.push(ConnectorChoice::Plugin(connector.into()));
         self
     }
 
@@ -206,7 +206,7 @@ impl Topology {
         let mut durations = [self.interval, self.connect_timeout].into_iter().flatten();
 
         let has_only_addresses =
-            matches!(self.sources.first(), Some(Source::Closure(lookup)) if !lookup.has_names);
+            matches!(self.sources.first(), Some(StrategyChoice::Closure(lookup)) if !lookup.has_names);
 
         if self.sources.len() > 1 {
             Err("it has two ways to find nodes; give each its own topology")
@@ -216,7 +216,8 @@ impl Topology {
             Err("a complete list needs the nodes' names, so have the closure return `Node`s")
         } else if self.connectors.len() > 1 {
             Err("it has two connectors; remove one, or give each its own topology")
-        } else if self.interval.is_some() && !matches!(self.sources.first(), Some(Source::Closure(_))) {
+        } else if self.interval.is_some() && !matches!(self.sources.first(), Some(StrategyChoice::Closure(_)))
+        {
             Err("`interval` only applies to a closure; remove it, or set it in the strategy's options")
         } else if self.connect_timeout.is_some() && self.connectors.is_empty() {
             Err("`connect_timeout` has no effect without `connect` or `connector`; remove it")
@@ -229,12 +230,12 @@ impl Topology {
 
     fn resolve_strategy(
         &self,
-        source: &Source,
+        source: &StrategyChoice,
         surroundings: &Surroundings,
     ) -> Result<ResolvedPlugin, String> {
         let configured = match source.clone() {
-            Source::Plugin(plugin) => plugin,
-            Source::Closure(lookup) => {
+            StrategyChoice::Plugin(plugin) => plugin,
+            StrategyChoice::Closure(lookup) => {
                 on_runtime(Closure::Lookup { lookup, interval: self.interval.unwrap_or(INTERVAL_DEFAULT) })?
             }
         };
@@ -243,19 +244,19 @@ impl Topology {
 
     fn resolve_connector(
         &self,
-        connector: &Connector,
+        connector: &ConnectorChoice,
         topology: &TopologyName,
         surroundings: &Surroundings,
     ) -> Result<DesiredConnector, String> {
         let configured = match connector.clone() {
-            Connector::Plugin(plugin) => plugin,
-            Connector::Closure(connect) => on_runtime(Closure::Connect(connect))?,
+            ConnectorChoice::Plugin(plugin) => plugin,
+            ConnectorChoice::Closure(connect) => on_runtime(Closure::Connect(connect))?,
         };
         let plugin = resolve(&configured, ExportKind::Connector, surroundings)?;
 
         let mut desired = DesiredConnector::new(plugin, topology);
         desired.deadline = self.connect_timeout.unwrap_or(desired.deadline);
-        if matches!(connector, Connector::Closure(_)) {
+        if matches!(connector, ConnectorChoice::Closure(_)) {
             desired.lifetime = ConnectionLifetime::Node;
             // A future can't end without us noticing.
             desired.list_interval = None;

@@ -25,7 +25,7 @@ pub(crate) struct Cpu {
 
 /// What a daemon has done since it woke up.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Work {
+pub(crate) struct CpuUsage {
     /// Datagrams that it has read or sent.
     pub(crate) datagrams: u32,
     pub(crate) discarded: u32,
@@ -39,7 +39,7 @@ impl Cpu {
         Self { period, quota: period * millicores / 1_000, period_start, used: Duration::ZERO }
     }
 
-    pub(crate) fn spend(&mut self, work: Work, now: Duration) {
+    pub(crate) fn spend(&mut self, work: CpuUsage, now: Duration) {
         while self.period_start + self.period <= now {
             self.period_start += self.period;
             self.used = self.used.saturating_sub(self.quota);

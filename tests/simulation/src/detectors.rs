@@ -9,13 +9,13 @@ use std::{
 
 use cluster_core::{Liveness, Node, NodeName, PortState};
 use cluster_detector::{
-    Action, ConnectionTest, Description, Detector, Endpoint, GuardOutput, Message, NodeId, Options,
-    Participation, Protocol, QueuedDatagrams, Sessions, Transport, WatchedMember,
+    Action, ConnectionTest, Description, Detector, GuardOutput, Message, NodeId, Options, Participation,
+    PeerAddress, Protocol, QueuedDatagrams, Sessions, Transport, WatchedMember,
 };
 
 use crate::{
     Erlang,
-    cpu::{Cpu, Work},
+    cpu::{Cpu, CpuUsage},
     later_version,
 };
 
@@ -105,8 +105,8 @@ struct Simulated {
     /// `None` if the daemon's work takes no time.
     cpu: Option<Cpu>,
     /// Datagrams that wait for the CPU, and what the daemon has done since it last woke up.
-    buffer: Vec<(Endpoint, Message)>,
-    work: Work,
+    buffer: Vec<(PeerAddress, Message)>,
+    work: CpuUsage,
     /// Number of datagrams that have arrived.
     received: u64,
     /// When the daemon wakes up next.
@@ -116,7 +116,7 @@ struct Simulated {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most inputs are messages")]
 enum Input {
-    Message(Endpoint, Message),
+    Message(PeerAddress, Message),
     Port(NodeId, PortState),
     /// The node has pinged its connections, and these nodes have not answered.
     Tested(Vec<usize>),
@@ -177,7 +177,7 @@ impl Detectors {
                 waiting: Vec::new(),
                 cpu: None,
                 buffer: Vec::new(),
-                work: Work::default(),
+                work: CpuUsage::default(),
                 received: 0,
                 due: None,
             });
@@ -290,7 +290,7 @@ impl Detectors {
         // The daemons' periods don't begin together.
         let period_start = self.now.saturating_sub(Duration::from_millis(self.random.u64(..1_000)));
         self.nodes[node].cpu = Some(Cpu::new(millicores, period_start));
-        self.nodes[node].work = Work::default();
+        self.nodes[node].work = CpuUsage::default();
     }
 
     /// Returns how many datagrams have arrived at a daemon's machine.
@@ -623,7 +623,7 @@ impl Detectors {
         }
     }
 
-    fn send(&mut self, node: usize, to: Endpoint, message: &Message) {
+    fn send(&mut self, node: usize, to: PeerAddress, message: &Message) {
         self.sent += 1;
         self.nodes[node].work.datagrams += 1;
         let other = number(to.address);
@@ -633,7 +633,7 @@ impl Detectors {
         if let Some(delay) = self.transmit(node, other)
             && !is_dropped
         {
-            self.deliver(delay, other, Endpoint { address: address(node), ..to }, message);
+            self.deliver(delay, other, PeerAddress { address: address(node), ..to }, message);
         }
     }
 
@@ -658,7 +658,7 @@ impl Detectors {
         }
     }
 
-    fn deliver(&mut self, delay: Duration, to: usize, from: Endpoint, message: &Message) {
+    fn deliver(&mut self, delay: Duration, to: usize, from: PeerAddress, message: &Message) {
         if !self.upgraded.contains(&number(from.address)) {
             return self.plan(delay, to, Input::Message(from, message.clone()));
         }

@@ -11,7 +11,7 @@ pub struct Erlang {
     /// Nodes that answer nothing, although their daemons run.
     pub paused: BTreeSet<usize>,
     /// Number of each connection, by its holder and its other end.
-    held: BTreeMap<(usize, usize), u64>,
+    open_ends: BTreeMap<(usize, usize), u64>,
     opened: u64,
     /// Reports that have left a node over a connection that both ends held: sender, receiver and lost node.
     pub reports: Vec<(usize, usize, usize)>,
@@ -21,24 +21,26 @@ impl Erlang {
     /// Returns the nodes to which a node holds a connection.
     #[must_use]
     pub fn nodes(&self, node: usize) -> Vec<usize> {
-        self.held.range((node, 0)..(node + 1, 0)).map(|((_, other), _)| *other).collect()
+        self.open_ends.range((node, 0)..(node + 1, 0)).map(|((_, other), _)| *other).collect()
     }
 
     /// Whether both ends hold the same connection.
     #[must_use]
     pub fn is_connected(&self, one: usize, other: usize) -> bool {
-        self.held.get(&(one, other)).is_some_and(|number| self.held.get(&(other, one)) == Some(number))
+        self.open_ends
+            .get(&(one, other))
+            .is_some_and(|number| self.open_ends.get(&(other, one)) == Some(number))
     }
 
     /// Opens a connection, which replaces an earlier one.
     pub fn connect(&mut self, one: usize, other: usize) {
         self.opened += 1;
-        self.held.extend([((one, other), self.opened), ((other, one), self.opened)]);
+        self.open_ends.extend([((one, other), self.opened), ((other, one), self.opened)]);
     }
 
     /// Ends connections of a node. It reports them to its remaining peers.
     pub fn close(&mut self, node: usize, lost: &[usize]) {
-        self.held.retain(|(holder, other), _| *holder != node || !lost.contains(other));
+        self.open_ends.retain(|(owner, other), _| *owner != node || !lost.contains(other));
         let peers =
             Vec::from_iter(self.nodes(node).into_iter().filter(|peer| self.is_connected(node, *peer)));
         self.reports.extend(peers.iter().flat_map(|peer| lost.iter().map(|lost| (node, *peer, *lost))));
@@ -47,6 +49,6 @@ impl Erlang {
     /// Returns the connections that only their holder has: holder and other end.
     #[must_use]
     pub fn stale(&self) -> Vec<(usize, usize)> {
-        self.held.keys().copied().filter(|(holder, other)| !self.is_connected(*holder, *other)).collect()
+        self.open_ends.keys().copied().filter(|(owner, other)| !self.is_connected(*owner, *other)).collect()
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Datagram {
 pub(crate) enum Input {
     Datagram(Datagram),
     /// A datagram of the failure detector, and the result of one of its connections.
-    Probe(Transport, Datagram),
+    DetectorPacket(Transport, Datagram),
     Port(NodeId, PortState),
     Timeout,
     /// An operator begins or cancels a drain.

@@ -289,8 +289,9 @@ impl Rules {
 impl Missing {
     /// Returns when rule 2 removes the node, if no time before `begin` counts.
     fn removed_at(&self, begin: Instant) -> Instant {
-        let held = self.since.max(begin) + Duration::from_mins(5);
-        self.others_since.map_or(held, |since| held.min(since.max(begin) + Duration::from_secs(10)))
+        let while_empty = self.since.max(begin) + Duration::from_mins(5);
+        self.others_since
+            .map_or(while_empty, |since| while_empty.min(since.max(begin) + Duration::from_secs(10)))
     }
 }
 

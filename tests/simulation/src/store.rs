@@ -14,7 +14,7 @@ pub(crate) struct Store(BTreeMap<NodeName, (Node, Duration)>);
 
 /// Circumstances of an operation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Access {
+pub(crate) struct StoreAccess {
     pub(crate) is_reachable: bool,
     pub(crate) true_time: Duration,
     /// Time of the daemon.
@@ -28,9 +28,9 @@ impl Store {
         &mut self,
         protocol: &mut RegistryProtocol,
         operation: StoreOperation,
-        access: Access,
+        access: StoreAccess,
     ) {
-        let Access { is_reachable, true_time, now, random } = access;
+        let StoreAccess { is_reachable, true_time, now, random } = access;
         self.0.retain(|_, (_, expiry)| *expiry > true_time);
         match operation {
             _ if !is_reachable => _ = protocol.handle_failure(false, now, random),

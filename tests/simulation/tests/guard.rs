@@ -367,8 +367,8 @@ fn heal(cluster: &mut Detectors, size: usize, random: &mut fastrand::Rng) {
     let began = cluster.now();
     while !pairs().all(|(one, other)| cluster.erlang.is_connected(one, other)) {
         assert!(cluster.now() < began + ms(60_000), "the cluster does not heal");
-        for (holder, other) in cluster.erlang.stale().into_iter().filter(|_| random.u8(..10) == 0) {
-            cluster.erlang.close(holder, &[other]);
+        for (owner, other) in cluster.erlang.stale().into_iter().filter(|_| random.u8(..10) == 0) {
+            cluster.erlang.close(owner, &[other]);
         }
         for (one, other) in pairs() {
             if !cluster.erlang.nodes(one).contains(&other) && random.bool() {
@@ -441,11 +441,11 @@ fn a_machine_that_returns_without_its_daemon_is_dialled() {
     cluster.run_until(CLOSING_MAX, |cluster| has_closed(cluster, 1..3, 0..1));
     cluster.set(0, Machine::Killed);
     // A connection from before the outage would keep a `stopped` node up.
-    for (is_connected, is_dialled) in [(true, false), (false, true)] {
+    for (is_connected, is_dialed) in [(true, false), (false, true)] {
         cluster.set_connected(1, 0, is_connected);
         assert!(dial(&mut cluster, 1, 0, false).0.is_err());
         cluster.run_for(ms(100));
-        assert_eq!(dial(&mut cluster, 1, 0, false).0.is_ok(), is_dialled);
+        assert_eq!(dial(&mut cluster, 1, 0, false).0.is_ok(), is_dialed);
     }
     // The node connects by itself.
     for is_connected in [false, true] {
@@ -476,7 +476,7 @@ fn the_wait_of_one_outage_does_not_count_for_the_next_one() {
 }
 
 #[test]
-fn a_frozen_node_is_not_dialled() {
+fn a_frozen_node_is_not_dialed() {
     let mut cluster = guarded(1, 3, ms(0));
     cluster.set(0, Machine::Frozen);
     cluster.run_for(ms(7_000));

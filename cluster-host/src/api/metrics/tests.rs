@@ -27,7 +27,7 @@ fn full() -> FakeHost {
         event(9, cluster_core::EventKind::NodeUp, None),
         event(10, cluster_core::EventKind::NodeLeft, None),
     ]);
-    fake.counters.engine.dialled(Dials { connected: 5, failed: 6 });
+    fake.counters.engine.dialed(Dials { connected: 5, failed: 6 });
     fake.counters.engine.connector_restarted("tcp");
     fake.counters.reloaded(true);
     fake.counters.reloaded(false);

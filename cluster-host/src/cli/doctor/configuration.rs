@@ -18,7 +18,7 @@ use crate::{
 const ERRORS_MAX: usize = 16;
 
 /// Where the configuration comes from.
-pub(super) enum Source<'a> {
+pub(super) enum ConfigSource<'a> {
     File(&'a Path),
     /// The parent process of `run --stdio`.
     Parent(Settings),
@@ -26,13 +26,13 @@ pub(super) enum Source<'a> {
 
 /// Loads the configuration, or returns `None` if it has errors.
 pub(super) fn check(
-    source: &Source<'_>,
+    source: &ConfigSource<'_>,
     registry: &mut PluginRegistry,
     report: &mut Report,
 ) -> Option<LoadedConfig> {
     match source {
-        Source::File(path) => check_file(path, registry, report),
-        Source::Parent(settings) => {
+        ConfigSource::File(path) => check_file(path, registry, report),
+        ConfigSource::Parent(settings) => {
             let result = start::load(settings, registry);
             let loaded = result.inspect_err(|errors| add_all(report, errors, option_fix)).ok()?;
             add_all(report, &loaded.plugin_errors, option_fix);

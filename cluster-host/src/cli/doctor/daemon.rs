@@ -7,12 +7,12 @@ use cluster_client::{
 };
 use cluster_core::{Explanation, Member, NodeName, Reason, TopologyName};
 use cluster_sdk::Check;
-use libcluster_engine::Demand;
+use libcluster_engine::RequestedServices;
 
 use super::{
     DoctorArgs, failure_detector,
     machine::is_own,
-    report::{Entry, Phase, Report},
+    report::{Phase, Report, ReportEntry},
 };
 use crate::{
     cli::output::quoted,
@@ -119,9 +119,9 @@ impl Daemon {
             && let Some(detector) = &loaded.config.failure_detector
         {
             daemon.check_neighbor_table(report);
-            let demand = Demand::Services(requested_services.into_iter().collect());
+            let requested = RequestedServices::Named(requested_services.into_iter().collect());
             let cluster = &loaded.config.cluster;
-            failure_detector::check(detector, cluster, local, &daemon.explanations, &demand, report).await;
+            failure_detector::check(detector, cluster, local, &daemon.explanations, &requested, report).await;
         }
         Ok(daemon)
     }
@@ -255,7 +255,9 @@ async fn check_config(client: &Client, loaded: &LoadedConfig, status: &[StatusCh
 }
 
 /// Converts one of the daemon's own checks, unless `doctor` examines the same thing in more detail.
-fn status_entry(StatusCheck { name, topology, result, message, help, .. }: StatusCheck) -> Option<Entry> {
+fn status_entry(
+    StatusCheck { name, topology, result, message, help, .. }: StatusCheck,
+) -> Option<ReportEntry> {
     let phase = match name.as_str() {
         "config" | "plugin" | "members" | "readiness" => return None,
         "health" => Phase::Topologies,
@@ -269,7 +271,7 @@ fn status_entry(StatusCheck { name, topology, result, message, help, .. }: Statu
         Verdict::Warn if name != "addresses" => Check::warn(&name, message, help),
         Verdict::Warn | Verdict::Fail => Check::fail(&name, message, help),
     };
-    Some(Entry { topology, node: None, phase, check })
+    Some(ReportEntry { topology, node: None, phase, check })
 }
 
 /// Detects an unfinished secret rotation. Daemons that don't answer are covered by other checks.

@@ -15,10 +15,10 @@ use futures_util::future::join_all;
 
 use super::{
     DoctorArgs,
-    configuration::{self, Source},
+    configuration::{self, ConfigSource},
     daemon::Daemon,
     machine,
-    report::{Entry, Phase, Report},
+    report::{Phase, Report, ReportEntry},
     topology::TopologyCheck,
 };
 use crate::text::joined;
@@ -27,7 +27,7 @@ use crate::text::joined;
 pub(super) async fn examine(
     args: &DoctorArgs,
     instance: Option<&Instance>,
-    source: Option<Source<'_>>,
+    source: Option<ConfigSource<'_>>,
     registry: &mut PluginRegistry,
 ) -> Result<Report> {
     let mut report = Report::default();
@@ -76,7 +76,7 @@ pub(super) async fn examine(
     let nodes = join_all(checks.iter_mut().map(TopologyCheck::run)).await;
     for check in checks {
         for entry in check.report.entries {
-            report.entries.push(Entry { topology: Some(check.name.clone()), ..entry });
+            report.entries.push(ReportEntry { topology: Some(check.name.clone()), ..entry });
         }
     }
 

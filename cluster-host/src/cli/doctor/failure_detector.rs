@@ -6,7 +6,7 @@ use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport, advertised_address};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
-use libcluster_engine::{Demand, UNSUPPORTED_HELP, test_paths};
+use libcluster_engine::{RequestedServices, UNSUPPORTED_HELP, test_paths};
 
 use super::{
     report::{Phase, Report},
@@ -25,7 +25,7 @@ const SEEDS_MAX: usize = 256;
 
 /// Members that share a check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Group {
+struct CheckGroup {
     cause: Option<Cause>,
     /// Whether to warn rather than fail, because the cause is often intentional.
     is_warning: bool,
@@ -67,7 +67,7 @@ pub(super) async fn check(
     cluster: &str,
     local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
-    demand: &Demand,
+    requested: &RequestedServices,
     report: &mut Report,
 ) {
     // The daemon may be using a NAT mapping instead of the advertised address, but that address has to work too.
@@ -84,7 +84,7 @@ pub(super) async fn check(
             return;
         }
     };
-    let mut groups: BTreeMap<Group, Vec<String>> = BTreeMap::new();
+    let mut groups: BTreeMap<CheckGroup, Vec<String>> = BTreeMap::new();
     for (name, known) in explanations {
         let (address, is_alive) = (peers.get(name), known.failure_detector == Some(Liveness::Alive));
         let is_bound = config.bind.is_some_and(|bind| bind.is_loopback());
@@ -107,7 +107,7 @@ pub(super) async fn check(
             }
         };
         // The member is alive, and nobody here needs a path to it.
-        let is_unused = known.member.as_ref().is_some_and(|member| !demand.covers(member));
+        let is_unused = known.member.as_ref().is_some_and(|member| !requested.covers(member));
         if cause == Some(Cause::WrongAddress) && is_unused {
             continue;
         }
@@ -124,10 +124,10 @@ pub(super) async fn check(
             |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
         let shown = format!("{name}{}", prefixed(" at ", address.filter(|it| !is_in_name(it))));
         let advertises = cause.is_some() && known.member.as_deref().and_then(advertised_address).is_some();
-        groups.entry(Group { cause, is_warning, port, advertises }).or_default().push(shown);
+        groups.entry(CheckGroup { cause, is_warning, port, advertises }).or_default().push(shown);
     }
 
-    for (Group { cause, is_warning, port, advertises }, names) in groups {
+    for (CheckGroup { cause, is_warning, port, advertises }, names) in groups {
         let Some(cause) = cause else {
             let details = format!(
                 "{} of {} members answer by UDP and TCP, in both directions",

@@ -27,7 +27,7 @@ pub(super) enum Phase {
 }
 
 /// A check, and what it is about: the daemon, a topology, or a node.
-pub(super) struct Entry {
+pub(super) struct ReportEntry {
     pub(super) topology: Option<TopologyName>,
     pub(super) node: Option<NodeName>,
     pub(super) phase: Phase,
@@ -36,10 +36,10 @@ pub(super) struct Entry {
 
 #[derive(Default)]
 pub(super) struct Report {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<ReportEntry>,
 }
 
-impl Entry {
+impl ReportEntry {
     /// Returns `shop, b@10.0.0.7`, or an empty string for the daemon.
     pub(super) fn subject(&self) -> String {
         let topology = self.topology.iter().map(TopologyName::as_str);
@@ -58,11 +58,11 @@ impl Entry {
 impl Report {
     /// Adds a check that is about no particular node.
     pub(super) fn add(&mut self, phase: Phase, check: Check) {
-        self.entries.push(Entry { topology: None, node: None, phase, check });
+        self.entries.push(ReportEntry { topology: None, node: None, phase, check });
     }
 
     pub(super) fn add_for_node(&mut self, node: &NodeName, phase: Phase, check: Check) {
-        self.entries.push(Entry { topology: None, node: Some(node.clone()), phase, check });
+        self.entries.push(ReportEntry { topology: None, node: Some(node.clone()), phase, check });
     }
 
     /// Sorts the checks by phase, preserving their order within each phase.
@@ -76,7 +76,7 @@ impl Report {
         self.with_result(CheckResult::Fail).next().is_none()
     }
 
-    pub(super) fn with_result(&self, result: CheckResult) -> impl Iterator<Item = &Entry> {
+    pub(super) fn with_result(&self, result: CheckResult) -> impl Iterator<Item = &ReportEntry> {
         self.entries.iter().filter(move |entry| entry.check.result == result)
     }
 
@@ -110,7 +110,12 @@ mod tests {
     fn report(checks: impl IntoIterator<Item = (Phase, Check)>) -> Report {
         let mut report = Report::default();
         for (phase, check) in checks {
-            report.entries.push(Entry { topology: "t".parse().ok(), node: "b@h".parse().ok(), phase, check });
+            report.entries.push(ReportEntry {
+                topology: "t".parse().ok(),
+                node: "b@h".parse().ok(),
+                phase,
+                check,
+            });
         }
         report.sort();
         report

@@ -61,7 +61,7 @@ impl DirectoryArgs {
         if let Some(config) = config
             && !self.is_given()
         {
-            registry = guard_shared_directory(registry, config);
+            registry = filter_shared_directory(registry, config);
             if let Some(reason) = skipped(config) {
                 registry = registry.with_skipped_directory(reason);
             }
@@ -74,7 +74,7 @@ impl DirectoryArgs {
 
 /// Keeps a registry from loading from `plugins` beside a config file while that belongs to a stranger. Once a deploy has
 /// removed the directory, anyone can create the next one.
-pub(super) fn guard_shared_directory(registry: PluginRegistry, config: &Path) -> PluginRegistry {
+pub(super) fn filter_shared_directory(registry: PluginRegistry, config: &Path) -> PluginRegistry {
     let config = config.to_owned();
     let directory = config.with_file_name(LOCAL_DIRECTORY);
 

@@ -98,19 +98,24 @@ pub(in crate::cli) fn scan(
     let directories = directories(args, daemon, config);
     let mut registry = args.scan(&directories, config)?;
     if let Some(file) = daemon.and_then(|daemon| daemon.config_file.as_deref()) {
-        registry = directory::guard_shared_directory(registry, file);
+        registry = directory::filter_shared_directory(registry, file);
     }
 
     // Root's rights are exactly what a daemon with a user of its own must not get.
     if let Some(user) = machine.user_instead_of_root(config) {
         let help = format!("run it as the daemon's user: {}", user.current_command());
-        return Ok(guard(registry, directories, user.root_group, help));
+        return Ok(filter_unprotected(registry, directories, user.root_group, help));
     }
 
     // That daemon can claim any directory as its own.
     if let Some(daemon) = daemon.filter(|daemon| !daemon.user.is_trusted()) {
         let help = format!("run it as the daemon's user: {}", daemon.user.current_command());
-        return Ok(guard(registry, daemon.plugin_directories.clone(), daemon.user.root_group, help));
+        return Ok(filter_unprotected(
+            registry,
+            daemon.plugin_directories.clone(),
+            daemon.user.root_group,
+            help,
+        ));
     }
 
     if args.is_given() || !Uid::effective().is_root() {
@@ -129,7 +134,7 @@ pub(in crate::cli) fn scan(
             );
         }
     }
-    Ok(guard(
+    Ok(filter_unprotected(
         registry,
         found,
         RootGroup::Trusted,
@@ -159,7 +164,7 @@ fn directories(args: &DirectoryArgs, daemon: Option<&DaemonProcess>, config: Opt
 }
 
 /// Keeps a registry from loading any file in `directories` that another user can change.
-fn guard(
+fn filter_unprotected(
     registry: PluginRegistry,
     directories: Vec<PathBuf>,
     root_group: RootGroup,

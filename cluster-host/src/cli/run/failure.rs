@@ -7,12 +7,12 @@ use crate::{
 };
 
 /// Why the daemon has ended. Unless it's known to be a mistake, another try may succeed.
-pub(super) struct Failure {
+pub(super) struct RunFailure {
     pub(super) error: anyhow::Error,
     pub(super) exit: Exit,
 }
 
-impl Failure {
+impl RunFailure {
     /// Creates a failure that lasts until somebody changes the configuration or the command.
     pub(super) fn mistake(error: anyhow::Error) -> Self {
         Self { error, exit: Exit::Usage }
@@ -26,7 +26,7 @@ impl Failure {
     }
 }
 
-impl<E: Into<anyhow::Error>> From<E> for Failure {
+impl<E: Into<anyhow::Error>> From<E> for RunFailure {
     fn from(error: E) -> Self {
         let error = error.into();
         match error.downcast_ref() {

@@ -47,7 +47,7 @@ use snow::{
 use tracing::debug;
 
 use super::{
-    endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
+    peer_address::{DATAGRAM_BYTES_MAX, PeerAddress, Transport},
     version::Version,
     window::Window,
 };
@@ -99,10 +99,10 @@ pub enum Rejection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Received {
     /// A message, with the address for answers.
-    Message(Endpoint, Vec<u8>),
+    Message(PeerAddress, Vec<u8>),
     /// The daemon at this address says that it couldn't read our last message, which usually means that it has
     /// restarted. The next message will get through. Each session reports this only once.
-    Reset(Endpoint),
+    Reset(PeerAddress),
     /// Only a step of a handshake.
     Handshake,
 }
@@ -111,7 +111,7 @@ pub enum Received {
 #[derive(Debug)]
 pub struct Transmit {
     /// Its destination.
-    pub to: Endpoint,
+    pub to: PeerAddress,
     /// Its bytes, as the main socket or a TCP connection sends them. For a spare socket, use [`Sessions::for_spare`].
     pub datagram: Vec<u8>,
     content: Content,
@@ -145,13 +145,13 @@ pub struct Sessions {
     next_id: u64,
     /// Handshakes that wait for a response, and their ids by address.
     initiated: BTreeMap<u64, Handshake>,
-    initiated_to: BTreeMap<Endpoint, u64>,
+    initiated_to: BTreeMap<PeerAddress, u64>,
     /// Sessions waiting for their first message. Until it arrives, their initiation could be a replay.
     responded: BTreeMap<u64, Session>,
     /// Recent responses, by handshake id. A repeated initiation must be cheap, because a slow daemon gets many.
     responses: BTreeMap<u64, Response>,
     established: BTreeMap<u64, Session>,
-    routes: BTreeMap<Endpoint, Route>,
+    routes: BTreeMap<PeerAddress, AddressSessions>,
     transmits: VecDeque<Transmit>,
     /// Replaces the random key of each handshake, so that a recording can be repeated.
     #[cfg(test)]
@@ -173,7 +173,7 @@ struct Hello {
 }
 
 struct Handshake {
-    to: Endpoint,
+    to: PeerAddress,
     key: Key,
     state: HandshakeState,
     /// The first Noise message.
@@ -199,7 +199,7 @@ struct Session {
     version: Version,
     /// If we began the handshake: the address that we dialed, and the one that the response came from. Datagrams from
     /// the latter are attributed to the former.
-    dialled: Option<(Endpoint, IpAddr)>,
+    dialed: Option<(PeerAddress, IpAddr)>,
     counter: u64,
     window: Window,
     /// Whether a reset has arrived.
@@ -207,7 +207,7 @@ struct Session {
 }
 
 /// Sessions with an address.
-struct Route {
+struct AddressSessions {
     /// The session that the last message arrived in. We send in it too.
     current: u64,
     /// If both sides begin a handshake at the same time, each may send in another session.
@@ -217,8 +217,8 @@ struct Route {
 
 /// Source of a datagram.
 #[derive(Clone, Copy)]
-struct Source {
-    endpoint: Endpoint,
+struct DatagramSource {
+    peer_address: PeerAddress,
     is_spare: bool,
 }
 
@@ -253,7 +253,7 @@ impl Sessions {
     /// Returns the version of the daemon at an address, if there is a session.
     #[must_use]
     pub fn version(&self, address: SocketAddr) -> Option<&Version> {
-        let routes = [Endpoint::udp(address), Endpoint::tcp(address)].map(|to| self.routes.get(&to));
+        let routes = [PeerAddress::udp(address), PeerAddress::tcp(address)].map(|to| self.routes.get(&to));
         routes.into_iter().find_map(|route| Some(&self.established.get(&route?.current)?.version))
     }
 
@@ -291,7 +291,7 @@ impl Sessions {
 
     /// Sends a message to the daemon at an address. Without a session, the message waits for a handshake. Every further
     /// message retransmits that handshake, so it needs no timer.
-    pub fn send(&mut self, to: Endpoint, message: &[u8], now: Instant) {
+    pub fn send(&mut self, to: PeerAddress, message: &[u8], now: Instant) {
         if let Some(route) = self.routes.get_mut(&to)
             && let Some(session) = self.established.get_mut(&route.current)
         {
@@ -315,7 +315,12 @@ impl Sessions {
     ///
     /// # Errors
     /// [`Rejection`], in which case no session has changed.
-    pub fn receive(&mut self, from: Endpoint, datagram: &[u8], now: Instant) -> Result<Received, Rejection> {
+    pub fn receive(
+        &mut self,
+        from: PeerAddress,
+        datagram: &[u8],
+        now: Instant,
+    ) -> Result<Received, Rejection> {
         let mut from = from;
         // A dual-stack socket shows IPv4 senders as `::ffff:a.b.c.d`.
         from.address.set_ip(from.address.ip().to_canonical());
@@ -334,7 +339,7 @@ impl Sessions {
         }
 
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
-        let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
+        let from = DatagramSource { peer_address: from, is_spare: kind & FROM_SPARE != 0 };
         match (kind & !FROM_SPARE, from.is_spare) {
             (INITIATION, _) => {
                 let key = self.initiation_key(datagram).ok_or(Rejection::Unreadable)?;
@@ -351,7 +356,7 @@ impl Sessions {
                 Ok(Received::Handshake)
             }
             (RESPONSE, false) => {
-                self.handle_response(from.endpoint.address.ip(), id, body, now)?;
+                self.handle_response(from.peer_address.address.ip(), id, body, now)?;
                 Ok(Received::Handshake)
             }
             (MESSAGE, _) => self.handle_message(from, id, body, now),
@@ -382,7 +387,7 @@ impl Sessions {
 
     /// Keeps a session with each of these addresses, so that a last message needs no handshake. Drops the other
     /// sessions when they have been idle for a minute. Call it every few seconds.
-    pub fn retain(&mut self, addresses: impl IntoIterator<Item = Endpoint>, now: Instant) {
+    pub fn retain(&mut self, addresses: impl IntoIterator<Item = PeerAddress>, now: Instant) {
         let addresses = BTreeSet::from_iter(addresses);
         self.routes.retain(|address, route| addresses.contains(address) || now < route.used_at + IDLE_AFTER);
 
@@ -405,7 +410,7 @@ impl Sessions {
     }
 
     /// Begins or repeats the handshake with an address.
-    fn connect(&mut self, to: Endpoint, now: Instant) -> Option<&mut Handshake> {
+    fn connect(&mut self, to: PeerAddress, now: Instant) -> Option<&mut Handshake> {
         let id = self.initiated_to.get(&to).copied().or_else(|| self.initiate(to, now))?;
         let handshake = self.initiated.get_mut(&id)?;
         if handshake.retry_at <= now {
@@ -420,7 +425,7 @@ impl Sessions {
         Some(handshake)
     }
 
-    fn initiate(&mut self, to: Endpoint, now: Instant) -> Option<u64> {
+    fn initiate(&mut self, to: PeerAddress, now: Instant) -> Option<u64> {
         let id = self.take_id();
         let key = *self.keys.first()?;
         let mut state = self.handshake(id, &key, true)?;
@@ -445,7 +450,7 @@ impl Sessions {
 
     fn handle_initiation(
         &mut self,
-        from: Source,
+        from: DatagramSource,
         id: u64,
         key: Key,
         body: &[u8],
@@ -453,13 +458,13 @@ impl Sessions {
     ) -> Result<(), Rejection> {
         // If both sides begin a handshake, only the one with the lower id is answered, which saves two key
         // exchanges. Ours may not pass a NAT or a firewall, so a repeated initiation is always answered.
-        if let Some(own_id) = self.initiated_to.get(&from.endpoint)
+        if let Some(own_id) = self.initiated_to.get(&from.peer_address)
             && *own_id < id
             && let Some(own) = self.initiated.get_mut(own_id)
             && !own.has_crossed
         {
             own.has_crossed = true;
-            self.connect(from.endpoint, now);
+            self.connect(from.peer_address, now);
             return Ok(());
         }
 
@@ -482,7 +487,7 @@ impl Sessions {
         let response = [header(RESPONSE, id), response].concat();
         self.transmits.push_back(Transmit::reply(from.reply_to(port), response.clone()));
         let Some(session) = session else {
-            self.add_unsupported(SocketAddr::new(from.endpoint.address.ip(), port), hello.version, now);
+            self.add_unsupported(SocketAddr::new(from.peer_address.address.ip(), port), hello.version, now);
             return Err(Rejection::UnsupportedVersion);
         };
 
@@ -525,20 +530,20 @@ impl Sessions {
 
     fn handle_message(
         &mut self,
-        from: Source,
+        from: DatagramSource,
         id: u64,
         body: &[u8],
         now: Instant,
     ) -> Result<Received, Rejection> {
         let Some(session) = self.established.get_mut(&id).or_else(|| self.responded.get_mut(&id)) else {
             // We've probably restarted. The reset makes the sender begin a new handshake.
-            self.transmits.push_back(Transmit::reply(from.endpoint, header(RESET, id)));
+            self.transmits.push_back(Transmit::reply(from.peer_address, header(RESET, id)));
             return Err(Rejection::UnknownSession);
         };
 
         let (counter, message) = session.open(body, from.is_spare).ok_or(Rejection::Unreadable)?;
-        let dialled = session.dialled.filter(|(_, source)| *source == from.endpoint.address.ip());
-        let from = dialled.map_or_else(|| from.reply_to(session.port), |(dialled, _)| dialled);
+        let dialed = session.dialed.filter(|(_, source)| *source == from.peer_address.address.ip());
+        let from = dialed.map_or_else(|| from.reply_to(session.port), |(dialed, _)| dialed);
 
         let Some(window) = session.window.with(counter) else {
             // The network usually repeats only the last datagram. A sender whose machine was restored from a
@@ -550,8 +555,8 @@ impl Sessions {
         };
         session.window = window;
         // The other daemon has moved, or has a new temporary address. A new handshake shows which.
-        if dialled.is_none() && session.dialled.is_some() {
-            session.dialled = None;
+        if dialed.is_none() && session.dialed.is_some() {
+            session.dialed = None;
             session.is_reset = true;
         }
 
@@ -606,14 +611,14 @@ impl Sessions {
     }
 
     /// Makes a session the one for sending to an address.
-    fn route(&mut self, address: Endpoint, id: u64, now: Instant) {
+    fn route(&mut self, address: PeerAddress, id: u64, now: Instant) {
         // A working session shows that the daemon has been upgraded.
         self.unsupported.remove(&address.address);
         let old = self.routes.get(&address);
         if old.is_some() || self.routes.len() < SESSIONS_MAX {
             let previous =
                 old.and_then(|old| if old.current == id { old.previous } else { Some(old.current) });
-            self.routes.insert(address, Route { current: id, previous, used_at: now });
+            self.routes.insert(address, AddressSessions { current: id, previous, used_at: now });
         }
     }
 
@@ -648,7 +653,7 @@ impl fmt::Debug for Sessions {
 }
 
 impl Transmit {
-    fn reply(to: Endpoint, datagram: Vec<u8>) -> Self {
+    fn reply(to: PeerAddress, datagram: Vec<u8>) -> Self {
         Self { to, datagram, content: Content::Reply }
     }
 }
@@ -663,13 +668,13 @@ impl Handshake {
     }
 }
 
-impl Source {
+impl DatagramSource {
     /// Returns where to send replies. For a spare socket, that is the port from the handshake.
-    fn reply_to(mut self, port: u16) -> Endpoint {
+    fn reply_to(mut self, port: u16) -> PeerAddress {
         if self.is_spare {
-            self.endpoint.address.set_port(port);
+            self.peer_address.address.set_port(port);
         }
-        self.endpoint
+        self.peer_address
     }
 }
 
@@ -678,7 +683,7 @@ impl Session {
         key: Key,
         state: HandshakeState,
         Hello { port, version, .. }: Hello,
-        dialled: Option<(Endpoint, IpAddr)>,
+        dialed: Option<(PeerAddress, IpAddr)>,
     ) -> Option<Self> {
         let transport = state.into_stateless_transport_mode().ok()?;
         Some(Self {
@@ -686,14 +691,14 @@ impl Session {
             transport,
             port,
             version,
-            dialled,
+            dialed,
             counter: 0,
             window: Window::default(),
             is_reset: false,
         })
     }
 
-    fn transmit(&mut self, id: u64, to: Endpoint, plaintext: Vec<u8>) -> Option<Transmit> {
+    fn transmit(&mut self, id: u64, to: PeerAddress, plaintext: Vec<u8>) -> Option<Transmit> {
         self.counter += 1;
         let counter = self.counter;
         let datagram = self.seal(id, counter, &plaintext, false)?;

@@ -22,13 +22,13 @@ pub enum QueuedDatagrams {
 
 /// A run of batches of datagrams, each of which had more queued behind it.
 #[derive(Debug)]
-pub(super) struct Backlog {
+pub(super) struct DatagramBacklog {
     since: Instant,
     /// How many datagrams have been read since the deadlines were last handled.
     datagrams: usize,
 }
 
-impl Backlog {
+impl DatagramBacklog {
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, datagrams: 0 }
     }

@@ -12,7 +12,7 @@ use cluster_core::{NodeName, Observation};
 use tracing::debug;
 
 use crate::{
-    datagram::{Endpoint, Transport},
+    datagram::{PeerAddress, Transport},
     digest::Digest,
     message::{
         ADVERTISE_ATTRIBUTE, Body, Description, ITEMS_MAX, Join, Message, NodeId, Ping, PingRequest,
@@ -105,7 +105,7 @@ impl Context {
     }
 
     /// Pings a peer at these addresses.
-    pub(super) fn ping(&mut self, id: NodeId, to: Vec<Endpoint>, now: Instant) {
+    pub(super) fn ping(&mut self, id: NodeId, to: Vec<PeerAddress>, now: Instant) {
         let topologies = self.peers.get(id).map(|peer| peer.interest.joins.clone()).unwrap_or_default();
         let ping = Ping { number: self.clock.number(now), relay_to: None };
         self.send_with_join(to, Body::Ping(ping), topologies);
@@ -114,7 +114,7 @@ impl Context {
     /// Asks a witness what it knows about these targets, and to ping them.
     pub(super) fn ask_witness(&mut self, witness: NodeId, targets: &[Target], now: Instant) {
         let number = self.clock.number(now);
-        for to in self.endpoints([&witness]) {
+        for to in self.destinations([&witness]) {
             for targets in targets.chunks(ITEMS_MAX) {
                 let request = PingRequest { number, targets: targets.to_vec(), transport: to.transport };
                 self.send(vec![to], Body::PingRequest(request));
@@ -122,12 +122,12 @@ impl Context {
         }
     }
 
-    pub(super) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
+    pub(super) fn send(&mut self, to: Vec<PeerAddress>, body: Body) {
         self.send_with_join(to, body, Vec::new());
     }
 
     /// Sends a message that also introduces the local node to these topologies of the receiver. A watcher joins nothing.
-    pub(super) fn send_with_join(&mut self, to: Vec<Endpoint>, body: Body, topologies: Vec<String>) {
+    pub(super) fn send_with_join(&mut self, to: Vec<PeerAddress>, body: Body, topologies: Vec<String>) {
         if to.is_empty() {
             return;
         }
@@ -154,16 +154,16 @@ impl Context {
     }
 
     /// Returns where to send a message for these peers.
-    pub(super) fn endpoints<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> Vec<Endpoint> {
-        let mut endpoints = Vec::new();
+    pub(super) fn destinations<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> Vec<PeerAddress> {
+        let mut destinations = Vec::new();
         for peer in ids.into_iter().filter_map(|id| self.peers.get(*id)) {
             let Some(address) = peer.route.address() else { continue };
-            endpoints.push(Endpoint::udp(address));
+            destinations.push(PeerAddress::udp(address));
             if self.needs_tcp(peer) {
-                endpoints.push(Endpoint::tcp(address));
+                destinations.push(PeerAddress::tcp(address));
             }
         }
-        endpoints
+        destinations
     }
 
     /// Whether messages for a peer go out by TCP as well.

@@ -48,7 +48,7 @@ impl Goodbye {
         let needs_it = |peer: &Peer| peer.lists_us() && !peer.has_left();
         let silent = around(peers.dead(), context.local.id).filter(|id| peers.get(*id).is_some_and(needs_it));
         let silent = Vec::from_iter(silent.take(SILENT_RECEIVERS_MAX));
-        context.send(context.endpoints(&silent), context.local.news());
+        context.send(context.destinations(&silent), context.local.news());
     }
 
     pub(super) fn poll_timeout(&self) -> Instant {

@@ -14,7 +14,7 @@ use cluster_core::NodeName;
 
 use super::context::Context;
 use crate::{
-    datagram::{Endpoint, Transport},
+    datagram::{PeerAddress, Transport},
     message::{Message, NodeId},
     peers::Peers,
     route::as_seen_from,
@@ -63,7 +63,7 @@ impl Namesakes {
     pub(super) fn handle_message(
         &mut self,
         context: &Context,
-        from: Endpoint,
+        from: PeerAddress,
         header: &Message,
         now: Instant,
     ) {
@@ -98,17 +98,17 @@ impl Namesakes {
         self.0.insert(header.sender, Namesake { conflict, run, lasting_from, last_heard: now });
     }
 
-    /// Records that another daemon has seen a lasting conflict over the local node's name, which the daemon at `holder`
+    /// Records that another daemon has seen a lasting conflict over the local node's name, which the daemon at `winner`
     /// has won.
     pub(super) fn handle_report(
         &mut self,
         context: &Context,
-        from: Endpoint,
-        holder: SocketAddr,
+        from: PeerAddress,
+        winner: SocketAddr,
         now: Instant,
     ) {
         let id = context.local.id;
-        let other = as_seen_from(holder, from.address);
+        let other = as_seen_from(winner, from.address);
         let conflict = NameConflict { name: context.local.name().clone(), member: None, other };
 
         // Daemons on different networks report different addresses, so keep the first instead of flickering.
@@ -119,7 +119,7 @@ impl Namesakes {
     }
 
     /// Returns the member's address, if the daemon at `address` has lost a lasting conflict to it.
-    pub(super) fn holder(&self, id: NodeId, address: SocketAddr) -> Option<SocketAddr> {
+    pub(super) fn winner(&self, id: NodeId, address: SocketAddr) -> Option<SocketAddr> {
         self.0.get(&id).filter(|it| it.is_lasting() && it.conflict.other == address)?.conflict.member
     }
 

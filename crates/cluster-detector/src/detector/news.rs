@@ -98,8 +98,8 @@ impl News {
     /// Sends a message once to all daemons that list the local node.
     pub(super) fn send(&self, context: &mut Context, body: Body) {
         let lists_us = |id: &&NodeId| context.peers.get(**id).is_some_and(Peer::lists_us);
-        let mut destinations = context.endpoints(context.peers.alive().iter().filter(lists_us));
-        destinations.extend(self.subscribers.endpoints());
+        let mut destinations = context.destinations(context.peers.alive().iter().filter(lists_us));
+        destinations.extend(self.subscribers.destinations());
         context.send(destinations, body);
     }
 }

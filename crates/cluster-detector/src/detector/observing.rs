@@ -149,7 +149,7 @@ impl Observing {
             // This takes it out of the ring, so that the next peer becomes our observer.
             context.peers.set_subscription(observer, Subscription::Inactive);
         } else {
-            context.send(context.endpoints([&observer]), context.local.news());
+            context.send(context.destinations([&observer]), context.local.news());
         }
     }
 

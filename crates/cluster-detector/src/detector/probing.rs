@@ -24,7 +24,7 @@ pub(super) use self::{
 };
 use super::context::Context;
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Alert, Departure, NodeId, Opinion, ProbeResult, Target},
     output::{Output, SuspicionEvent},
     peer::Peer,
@@ -67,7 +67,7 @@ pub(super) struct Probing {
 
 /// The outcome of a probe that has got no ack.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct ProbeOutcome {
     pub(super) result: ProbeResult,
     /// Whether our subscribers need an alert.
     pub(super) is_news: bool,
@@ -307,7 +307,12 @@ impl Probing {
     }
 
     /// Ends a probe with its verdict, or takes it to its next round.
-    pub(super) fn advance(&mut self, context: &mut Context, id: NodeId, now: Instant) -> Option<Verdict> {
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context,
+        id: NodeId,
+        now: Instant,
+    ) -> Option<ProbeOutcome> {
         let probe = self.probes.get_mut(&id)?;
         let peer = context.peers.get(id)?;
         probe.expire_port();
@@ -338,7 +343,7 @@ impl Probing {
         id: NodeId,
         result: ProbeResult,
         now: Instant,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeOutcome> {
         let probe = self.probes.remove(&id)?;
         let peer = context.peers.get_mut(id)?;
         if probe.is_port_open() {
@@ -354,7 +359,7 @@ impl Probing {
         // peer's observer, whose alert its subscribers rely on.
         let is_ours_to_report = !probe.is_reported() || peer.observer() == Some(context.local.id);
         let is_news = peer.is_alive() && probe.is_witnessed() && is_ours_to_report;
-        Some(Verdict { result, is_news, departure: probe.departure, suspicion: probe.suspicion })
+        Some(ProbeOutcome { result, is_news, departure: probe.departure, suspicion: probe.suspicion })
     }
 
     /// Probes the peers whose observers are suspects, since nobody would report their death. If we hear from no daemon
@@ -384,7 +389,7 @@ impl Probing {
         let situation = Situation {
             shares_machine: round > 0 && context.shares_machine(id),
             grace_rounds: context.options.grace_rounds(),
-            holds_back: self.get(id).is_some_and(Probe::is_slow) && !self.has_turn(context, id),
+            defers: self.get(id).is_some_and(Probe::is_slow) && !self.has_turn(context, id),
         };
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), context.peers.get_mut(id)) else { return };
         if round == 0 && peer.arrival().is_some_and(|arrival| arrival.pings_first) {
@@ -409,7 +414,7 @@ impl Probing {
 
         probe.round = round;
         if probe.is_suspicious() {
-            let is_new_suspect = peer.doubt();
+            let is_new_suspect = peer.suspect();
             if is_new_suspect {
                 let raised =
                     Output::Suspicion(peer.name.clone(), SuspicionEvent::Raised, probe.suspicion.clone());
@@ -467,7 +472,7 @@ impl Probing {
         if context.needs_tcp(peer) && (peer.was_answering() || probe.has_reached_machine()) {
             tcp = tcp.max(TcpPings::First);
         }
-        let by_tcp = Vec::from_iter(tcp.select(&destinations).iter().copied().map(Endpoint::tcp));
+        let by_tcp = Vec::from_iter(tcp.select(&destinations).iter().copied().map(PeerAddress::tcp));
 
         let asks_witnesses = round.kind == RoundKind::Indirect;
         if asks_witnesses && context.peers.alive().iter().any(|other| *other != id) {
@@ -481,7 +486,7 @@ impl Probing {
             probe.handle_nack(now, 0);
         }
 
-        context.ping(id, destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), now);
+        context.ping(id, destinations.into_iter().map(PeerAddress::udp).chain(by_tcp).collect(), now);
     }
 
     /// Runs after every input: starts the queued probes that the budget has room for, and asks the witnesses.

@@ -9,7 +9,7 @@ use cluster_core::{NodeName, Suspicion};
 
 use super::{Detector, namesakes::NameConflict, probing::Probe};
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Description, Message, NodeId},
     options::Options,
     peer::Peer,
@@ -38,7 +38,7 @@ impl Detector {
 
     /// Returns the addresses of the members that answer.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.peers().living().filter_map(|peer| peer.route.address())
+        self.peers().alive_peers().filter_map(|peer| peer.route.address())
     }
 
     /// Returns the address of a member's daemon. Unless the member has answered, it is the first one to try.
@@ -50,12 +50,12 @@ impl Detector {
 
     /// Returns the members that answer by TCP, and not by UDP.
     pub fn without_udp(&self) -> impl Iterator<Item = &NodeName> {
-        self.peers().living().filter(|peer| peer.route.lacks_udp()).map(|peer| &peer.name)
+        self.peers().alive_peers().filter(|peer| peer.route.lacks_udp()).map(|peer| &peer.name)
     }
 
     /// Returns the members that have only answered through witnesses for a while, as they do across a firewall.
     pub fn relayed(&self, now: Instant) -> impl Iterator<Item = &NodeName> {
-        self.peers().living().filter(move |peer| peer.is_relayed(now)).map(|peer| &peer.name)
+        self.peers().alive_peers().filter(move |peer| peer.is_relayed(now)).map(|peer| &peer.name)
     }
 
     /// Whether a member is one of the [`relayed`](Self::relayed) ones.
@@ -73,7 +73,7 @@ impl Detector {
     /// Whether messages for some members also go out by TCP, because UDP doesn't seem to reach them.
     #[must_use]
     pub fn uses_tcp(&self) -> bool {
-        self.context.is_udp_blocked() || self.peers().living().any(|peer| peer.route.may_lack_udp())
+        self.context.is_udp_blocked() || self.peers().alive_peers().any(|peer| peer.route.may_lack_udp())
     }
 
     /// Returns the names that two running daemons use, as far as this one has heard from both, or has lost its own name.
@@ -114,8 +114,8 @@ impl Detector {
     }
 
     /// Returns the daemons that get our news without being living members, such as watchers.
-    pub(crate) fn subscribers(&self) -> impl Iterator<Item = Endpoint> {
-        self.news.subscribers.endpoints()
+    pub(crate) fn subscribers(&self) -> impl Iterator<Item = PeerAddress> {
+        self.news.subscribers.destinations()
     }
 
     /// Returns when we last heard from any member.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::{context::Context, search, turn::Turn};
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     digest::Digest,
     message::{Body, ITEMS_MAX, NodeId},
     peers::around,
@@ -87,7 +87,7 @@ impl Repair {
 }
 
 /// Sends some dead peers to a daemon that may have lost several alerts.
-pub(super) fn send_dead_peers(context: &mut Context, to: Endpoint) {
+pub(super) fn send_dead_peers(context: &mut Context, to: PeerAddress) {
     let start = NodeId(context.random.u64(..));
     let dead = Vec::from_iter(around(context.peers.dead(), start).take(ITEMS_MAX));
     if !dead.is_empty() {

@@ -14,7 +14,7 @@ use cluster_core::Liveness;
 
 use super::{context::Context, turn::Turn};
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Description, NodeId},
     peer::{Errand, Peer, SinglePing},
     peers::Peers,
@@ -94,7 +94,7 @@ pub(super) fn is_ours_to_announce(context: &Context, description: &Description, 
 }
 
 /// Returns the silent peer that was last known at an address.
-pub(super) fn silent_peer_at(context: &Context, at: Endpoint) -> Option<NodeId> {
+pub(super) fn silent_peer_at(context: &Context, at: PeerAddress) -> Option<NodeId> {
     let peers = &context.peers;
     let mut silent = peers.dead().iter().chain(peers.unanswered()).copied();
     silent.find(|id| peers.get(*id).is_some_and(|peer| peer.route.address() == Some(at.address)))
@@ -121,9 +121,9 @@ pub(super) fn ping_once(context: &mut Context, ids: &[NodeId], errand: Errand, n
 
         let search = peer.route.next_search(shares_machine);
         let addresses = peer.route.destinations(context.options.port, search);
-        let mut destinations = Vec::from_iter(addresses.iter().copied().map(Endpoint::udp));
+        let mut destinations = Vec::from_iter(addresses.iter().copied().map(PeerAddress::udp));
         if uses_tcp {
-            destinations.extend(addresses.first().copied().map(Endpoint::tcp));
+            destinations.extend(addresses.first().copied().map(PeerAddress::tcp));
         }
         context.ping(*id, destinations, now);
     }

@@ -9,11 +9,11 @@ use cluster_core::{Liveness, Node, PortState};
 
 use super::*;
 use crate::{
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Ack, Alert, Body, Description, ITEMS_MAX, Message, Ping, ProbeResult, Revision},
     options::Options,
     output::Output,
-    peer::Standing,
+    peer::PeerRank,
     route::Location,
     timing::PROBE_INTERVAL,
 };
@@ -43,7 +43,7 @@ fn ack(detector: &Detector, from: u32, sent_at: Instant) -> Ack {
 
 fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {
     let message = Message::new(id(from), None, Revision::default(), body);
-    detector.handle_message(Endpoint::udp(address(from)), message, now);
+    detector.handle_message(PeerAddress::udp(address(from)), message, now);
 }
 
 /// Returns the detector of node 0, and the time at which all other nodes have answered it.
@@ -56,7 +56,7 @@ fn cluster(size: u32) -> (Detector, Instant) {
         detector.set_member(
             describe(number).node.name(),
             Location::at(address(number).ip()),
-            Standing::Up,
+            PeerRank::Up,
             now,
         );
         let ack = ack(&detector, number, now);
@@ -212,7 +212,7 @@ fn only_the_ack_of_a_recent_ping_after_the_death_revives_a_node() {
                 ProbeResult { liveness: Liveness::Unreachable, incarnation: None },
                 at(1_000),
             );
-            let (ack, from) = (ack(&detector, 1, at(sent)), Endpoint::udp(address(1)));
+            let (ack, from) = (ack(&detector, 1, at(sent)), PeerAddress::udp(address(1)));
             let (sender, body) =
                 if is_indirect { (2, Body::IndirectAck { ack, from }) } else { (1, Body::Ack(ack)) };
             receive(&mut detector, sender, body, at(received));
@@ -258,8 +258,8 @@ fn unanswered_pings_do_not_grow_with_the_cluster_and_become_fewer_if_all_acks_ar
 #[test]
 fn a_dead_daemon_that_sends_but_is_slow_to_answer_gets_few_pings_even_on_a_shared_machine() {
     let (mut detector, began) = cluster(2);
-    let slow = Endpoint::udp(address(1));
-    detector.set_member(describe(2).node.name(), Location::at(slow.address.ip()), Standing::Listed, began);
+    let slow = PeerAddress::udp(address(1));
+    detector.set_member(describe(2).node.name(), Location::at(slow.address.ip()), PeerRank::Listed, began);
     detector.probing.cancel(id(2));
     detector.declare(id(1), ProbeResult { liveness: Liveness::Stopped, incarnation: None }, began);
     detector.context.outputs.clear();
@@ -287,15 +287,15 @@ fn a_dead_daemon_that_sends_but_is_slow_to_answer_gets_few_pings_even_on_a_share
 fn a_peer_that_only_answers_by_tcp_does_not_switch_the_others_to_tcp() {
     let (mut detector, now) = cluster(3);
     for _ in 0..10 {
-        for (number, from) in [(1, Endpoint::tcp(address(1))), (2, Endpoint::udp(address(2)))] {
+        for (number, from) in [(1, PeerAddress::tcp(address(1))), (2, PeerAddress::udp(address(2)))] {
             detector.probe(id(number), now);
             let body = Body::Ack(ack(&detector, number, now));
             detector.handle_message(from, Message::new(id(number), None, Revision::default(), body), now);
         }
     }
 
-    assert_eq!(detector.endpoints([&id(1)]), [Endpoint::udp(address(1)), Endpoint::tcp(address(1))]);
-    assert_eq!(detector.endpoints([&id(2)]), [Endpoint::udp(address(2))]);
+    assert_eq!(detector.destinations([&id(1)]), [PeerAddress::udp(address(1)), PeerAddress::tcp(address(1))]);
+    assert_eq!(detector.destinations([&id(2)]), [PeerAddress::udp(address(2))]);
 }
 
 /// A node with two addresses greets us from the one that we don't use, before its first ack replaces its last run.
@@ -306,7 +306,7 @@ fn restarts_of_one_daemon_are_no_name_conflict_but_a_second_daemon_is() {
         for run in runs {
             now += Duration::from_secs(7);
             let message = Message::new(id(1), None, Revision { run, number: 0 }, Body::DeadPeersRequest);
-            detector.handle_message(Endpoint::udp(address(101)), message, now);
+            detector.handle_message(PeerAddress::udp(address(101)), message, now);
         }
         assert_eq!(detector.name_conflicts().count(), conflicts, "{runs:?}");
     }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::{
     Detector, Interval,
-    backlog::{Backlog, QueuedDatagrams},
+    backlog::{DatagramBacklog, QueuedDatagrams},
     context::Context,
     observing::{Choice, Observing},
     probing::Purpose,
@@ -31,7 +31,7 @@ impl Detector {
 
     /// Call this instead of [`Detector::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
     pub(crate) fn handle_backlog(&mut self, datagrams: usize, now: Instant) -> QueuedDatagrams {
-        let backlog = self.backlog.get_or_insert_with(|| Backlog::new(now));
+        let backlog = self.backlog.get_or_insert_with(|| DatagramBacklog::new(now));
         if backlog.is_hopeless(self.context.options.timeout, now) {
             self.probing.handle_discard(&self.context);
             self.handle_timeout(now);
@@ -135,7 +135,7 @@ impl Detector {
         for id in self.repair.take_alive(&self.context) {
             self.probe(id, now);
         }
-        self.send(self.endpoints([&partner]), Body::DeadPeersRequest);
+        self.send(self.destinations([&partner]), Body::DeadPeersRequest);
     }
 
     /// Runs after every input: replaces a lost observer, starts queued probes, and schedules the next round.

@@ -7,7 +7,7 @@ use tracing::debug;
 
 use super::{
     Detector, leaving,
-    probing::{Purpose, Verdict},
+    probing::{ProbeOutcome, Purpose},
     search,
 };
 use crate::{
@@ -47,8 +47,8 @@ impl Detector {
         self.finish(now);
     }
 
-    pub(super) fn handle_verdict(&mut self, id: NodeId, verdict: Verdict, now: Instant) {
-        let Verdict { mut result, is_news, departure, suspicion } = verdict;
+    pub(super) fn handle_verdict(&mut self, id: NodeId, verdict: ProbeOutcome, now: Instant) {
+        let ProbeOutcome { mut result, is_news, departure, suspicion } = verdict;
         let Some(peer) = self.context.peers.get(id) else { return };
         if is_news {
             self.news.alerts.add(Alert { target: id, result });

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::{
     Detector,
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Body, MembersRequest, NodeId},
 };
 
@@ -14,7 +14,7 @@ const PAGE_BYTES: usize = 820;
 const ENTRY_BYTES: usize = 28;
 
 /// Asks for a topology's members, and introduces the local node to it in the same message.
-pub(super) fn send_request(detector: &mut Detector, to: Vec<Endpoint>, request: MembersRequest) {
+pub(super) fn send_request(detector: &mut Detector, to: Vec<PeerAddress>, request: MembersRequest) {
     let topologies = vec![request.topology.clone()];
     detector.send_with_join(to, Body::MembersRequest(request), topologies);
 }

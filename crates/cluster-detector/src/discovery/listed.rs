@@ -16,13 +16,13 @@ const LISTED_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Listed {
-    entries: BTreeMap<NodeName, Entry>,
+    entries: BTreeMap<NodeName, ListedEntry>,
     /// Whether the membership has the current list of silent nodes.
     is_reported: bool,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct ListedEntry {
     ip: IpAddr,
     stage: Stage,
     /// When we first asked the seeds again, if none has listed the node since.
@@ -70,7 +70,7 @@ impl Listed {
         self.remove(&name);
         if self.entries.len() < LISTED_MAX {
             let stage = if is_allowed { Stage::Probing } else { Stage::Excluded };
-            self.entries.insert(name, Entry { ip, stage, asked_at: None });
+            self.entries.insert(name, ListedEntry { ip, stage, asked_at: None });
         }
     }
 
@@ -111,7 +111,7 @@ impl Listed {
         Some(silent.map(|(name, entry)| Node::new(name.clone()).address(&entry.ip.to_string())).collect())
     }
 
-    fn at(&self, stage: Stage) -> impl Iterator<Item = (&NodeName, &Entry)> {
+    fn at(&self, stage: Stage) -> impl Iterator<Item = (&NodeName, &ListedEntry)> {
         self.entries.iter().filter(move |(_, entry)| entry.stage == stage)
     }
 }

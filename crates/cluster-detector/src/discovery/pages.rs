@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{datagram::Endpoint, message::Page};
+use crate::{datagram::PeerAddress, message::Page};
 
 /// How long we wait for the next page. It doubles with each attempt. The pages are sent together, so the wait
 /// depends on neither the round trip nor the timeout.
@@ -19,7 +19,7 @@ const ATTEMPTS_MAX: u32 = 4;
 /// A list of which some pages have arrived.
 #[derive(Debug)]
 pub(super) struct PartialList {
-    pub(super) from: Endpoint,
+    pub(super) from: PeerAddress,
     /// The sender's name for the topology.
     pub(super) topology: String,
     /// The indexes of the pages that have arrived since the last request.
@@ -30,7 +30,7 @@ pub(super) struct PartialList {
 }
 
 impl PartialList {
-    pub(super) fn new(from: Endpoint, topology: &str, now: Instant) -> Self {
+    pub(super) fn new(from: PeerAddress, topology: &str, now: Instant) -> Self {
         Self { from, topology: topology.to_owned(), received: BTreeSet::new(), attempts: 0, due: now }
     }
 

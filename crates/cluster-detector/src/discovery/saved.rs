@@ -57,7 +57,7 @@ impl Recent {
     }
 
     /// Drops the peers that have expired or don't fit, and returns the rest.
-    pub(super) fn save(&mut self, living: &BTreeSet<NodeId>, now: Instant) -> SavedPeers {
+    pub(super) fn save(&mut self, passed_on: &BTreeSet<NodeId>, now: Instant) -> SavedPeers {
         self.0.retain(|_, (_, until)| now < *until);
 
         let mut peers = Vec::new();
@@ -66,8 +66,8 @@ impl Recent {
         }
 
         // Living members are always kept. Among the others, those seen most recently win.
-        peers.sort_by_key(|(name, _, hours)| Reverse((living.contains(&NodeId::of(name)), *hours)));
-        for (name, ..) in peers.split_off(peers.len().min(living.len() + SAVED_MAX)) {
+        peers.sort_by_key(|(name, _, hours)| Reverse((passed_on.contains(&NodeId::of(name)), *hours)));
+        for (name, ..) in peers.split_off(peers.len().min(passed_on.len() + SAVED_MAX)) {
             self.0.remove(&name);
         }
         SavedPeers { peers }

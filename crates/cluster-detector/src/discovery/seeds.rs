@@ -8,7 +8,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use crate::{Detector, PORTS, datagram::Endpoint, message::NodeId};
+use crate::{Detector, PORTS, datagram::PeerAddress, message::NodeId};
 
 /// How many seeds a round tries while they answer. Each of them may send a whole member list.
 const SEEDS_PER_ROUND: usize = 4;
@@ -42,7 +42,7 @@ pub(super) struct Seeds {
 
 /// How much a daemon's answer says about our place in the cluster, from least to most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
+pub(super) enum AnswerRank {
     /// The local daemon.
     Own,
     /// Another daemon on this machine. It's behind the same firewall, and probably reads the same secret.
@@ -62,7 +62,7 @@ impl Seeds {
 
     /// Whether the local daemon is one of its own seeds.
     pub(super) fn includes_local(&self, detector: &Detector) -> bool {
-        self.all.iter().any(|seed| self.rank(detector, *seed) == Rank::Own)
+        self.all.iter().any(|seed| self.rank(detector, *seed) == AnswerRank::Own)
     }
 
     /// Whether a new node has to reach another daemon before it may serve, judging by the seeds alone.
@@ -71,7 +71,7 @@ impl Seeds {
     /// can't tell, so the seeds go first, and the others wait for them.
     pub(super) fn must_be_joined(&self, detector: &Detector) -> bool {
         if self.is_reported {
-            self.all.iter().any(|seed| seed.is_ready && self.rank(detector, *seed) != Rank::Own)
+            self.all.iter().any(|seed| seed.is_ready && self.rank(detector, *seed) != AnswerRank::Own)
         } else {
             !self.includes_local(detector)
         }
@@ -86,11 +86,11 @@ impl Seeds {
         self.rank(detector, daemon) >= self.best_rank(detector)
     }
 
-    pub(super) fn best_rank(&self, detector: &Detector) -> Rank {
-        self.all.iter().map(|seed| self.rank(detector, *seed)).max().unwrap_or(Rank::Own)
+    pub(super) fn best_rank(&self, detector: &Detector) -> AnswerRank {
+        self.all.iter().map(|seed| self.rank(detector, *seed)).max().unwrap_or(AnswerRank::Own)
     }
 
-    fn rank(&self, detector: &Detector, seed: Seed) -> Rank {
+    fn rank(&self, detector: &Detector, seed: Seed) -> AnswerRank {
         // Behind NAT, the machine doesn't know the address that it is listed under, until its own request comes back.
         let is_nearby = seed.ip.is_some_and(|ip| {
             detector.is_local_host(ip) || self.own_address.is_some_and(|own| own.ip() == ip)
@@ -98,10 +98,10 @@ impl Seeds {
         let has_own_port = self.own_address.is_some_and(|own| seed.port.is_none_or(|it| it == own.port()));
 
         match is_nearby {
-            true if has_own_port => Rank::Own,
-            true => Rank::Nearby,
-            false if seed.is_ready => Rank::Remote,
-            false => Rank::Unready,
+            true if has_own_port => AnswerRank::Own,
+            true => AnswerRank::Nearby,
+            false if seed.is_ready => AnswerRank::Remote,
+            false => AnswerRank::Unready,
         }
     }
 
@@ -111,11 +111,16 @@ impl Seeds {
     }
 
     /// Returns where to send a round's request.
-    pub(super) fn destinations(&self, first_port: u16, round: usize, is_retry: bool) -> BTreeSet<Endpoint> {
+    pub(super) fn destinations(
+        &self,
+        first_port: u16,
+        round: usize,
+        is_retry: bool,
+    ) -> BTreeSet<PeerAddress> {
         let seeds = take_turn(&self.all, if is_retry { SEEDS_PER_RETRY } else { SEEDS_PER_ROUND }, round);
         let addresses = seeds.iter().flat_map(|seed| seed.addresses(first_port, 1));
         let last = self.last.map(|(address, _)| address).filter(|address| self.contains(*address));
-        addresses.chain(last).map(Endpoint::udp).collect()
+        addresses.chain(last).map(PeerAddress::udp).collect()
     }
 
     /// Returns more ways to reach the seeds. Another daemon on a seed's machine may have the first port, and a firewall
@@ -123,16 +128,16 @@ impl Seeds {
     ///
     /// Each port costs a handshake, so only one seed gets them all. While the daemon `is_alone`, the round's other seeds
     /// get the likeliest ways too.
-    pub(super) fn search(&self, first_port: u16, round: usize, is_alone: bool) -> Vec<Endpoint> {
+    pub(super) fn search(&self, first_port: u16, round: usize, is_alone: bool) -> Vec<PeerAddress> {
         let thorough = take_turn(&self.all, 1, round).into_iter().map(|seed| (seed, PORTS));
         let others = take_turn(&self.all, if is_alone { SEEDS_PER_RETRY } else { 0 }, round);
 
-        let mut endpoints = Vec::new();
+        let mut destinations = Vec::new();
         for (seed, ports) in thorough.chain(others.into_iter().map(|seed| (seed, 2))) {
-            endpoints.extend(seed.addresses(first_port, ports).map(Endpoint::udp));
-            endpoints.extend(seed.addresses(first_port, 1).map(Endpoint::tcp));
+            destinations.extend(seed.addresses(first_port, ports).map(PeerAddress::udp));
+            destinations.extend(seed.addresses(first_port, 1).map(PeerAddress::tcp));
         }
-        endpoints
+        destinations
     }
 }
 

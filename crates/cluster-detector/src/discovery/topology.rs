@@ -20,11 +20,11 @@ use super::{
     listed::Listed,
     pages::PartialList,
     saved::{Recent, SavedPeers},
-    seeds::{Rank, Seed, Seeds, take_turn},
+    seeds::{AnswerRank, Seed, Seeds, take_turn},
 };
 use crate::{
     Detector,
-    datagram::Endpoint,
+    datagram::PeerAddress,
     message::{Body, Group, Members, MembersRequest, Message, NodeId, Page, TopologyTag},
     peer::Peer,
     peers::around,
@@ -71,7 +71,7 @@ pub struct DiscoveryOptions {
 
 /// How a candidate became known.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Origin<'a> {
+pub(super) enum CandidateOrigin<'a> {
     /// Its daemon has introduced itself, so it runs and knows the local node.
     Join,
     /// It is second-hand news. Its daemon has this name for the topology.
@@ -85,14 +85,14 @@ pub(super) struct Candidate {
 }
 
 #[derive(Debug)]
-pub(super) struct Topology {
+pub(super) struct TopologyDiscovery {
     pub(super) name: String,
     pub(super) options: DiscoveryOptions,
     pub(super) tag: TopologyTag,
     pub(super) members: BTreeSet<NodeId>,
     scan_at: Instant,
     /// Watchers that have asked for the members, each with its name for the topology and the end of its lease.
-    watchers: BTreeMap<Endpoint, (String, Instant)>,
+    watchers: BTreeMap<PeerAddress, (String, Instant)>,
     pub(super) candidates: BTreeMap<NodeId, Candidate>,
     pub(super) saved: Recent,
     prune_at: Instant,
@@ -114,7 +114,7 @@ pub(super) struct Topology {
     reported: Option<(SeedStatus, bool)>,
 }
 
-impl Topology {
+impl TopologyDiscovery {
     pub(super) fn new(name: String, options: DiscoveryOptions, now: Instant) -> Self {
         Self {
             tag: TopologyTag::of(&name),
@@ -178,7 +178,7 @@ impl Topology {
         let known_address = detector.peers().get(id).and_then(|peer| peer.route.address());
         let is_news = known_address != Some(address);
         if node.is_candidate() || (self.options.learns && is_news) {
-            self.add_candidate(detector, node.name(), address, Origin::Hearsay(topology), now);
+            self.add_candidate(detector, node.name(), address, CandidateOrigin::Hearsay(topology), now);
         }
 
         // A known daemon is not asked again, because each new neighbor would cost the whole network an ARP request.
@@ -192,7 +192,7 @@ impl Topology {
     }
 
     /// Tells a watcher about newcomers until it has missed a few of its requests.
-    pub(super) fn add_watcher(&mut self, watcher: Endpoint, topology: &str, now: Instant) {
+    pub(super) fn add_watcher(&mut self, watcher: PeerAddress, topology: &str, now: Instant) {
         self.watchers.insert(watcher, (topology.to_owned(), now + 3 * self.interval(SYNC_INTERVAL_MIN)));
         if self.watchers.len() > WATCHERS_MAX {
             self.watchers.pop_first();
@@ -203,7 +203,7 @@ impl Topology {
     pub(super) fn handle_request(
         &mut self,
         detector: &mut Detector,
-        from: Endpoint,
+        from: PeerAddress,
         header: &Message,
         request: &MembersRequest,
     ) {
@@ -213,9 +213,9 @@ impl Topology {
             return;
         }
 
-        let living = self.living(detector);
-        let differs = Group::of(living.iter().copied()) != request.digest;
-        let listed = if differs { &living } else { &BTreeSet::new() };
+        let passed_on = self.passed_on(detector);
+        let differs = Group::of(passed_on.iter().copied()) != request.digest;
+        let listed = if differs { &passed_on } else { &BTreeSet::new() };
         // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
         // datagrams.
         let pages = paginate(detector, around(listed, header.sender));
@@ -232,7 +232,7 @@ impl Topology {
         }
 
         // The other daemon may know more, as after a restart of this seed without its state.
-        if differs && self.options.learns && request.count as usize >= living.len().max(2) {
+        if differs && self.options.learns && request.count as usize >= passed_on.len().max(2) {
             let request = MembersRequest { count: 0, ..self.request(detector, &request.reply_topology) };
             send_request(detector, vec![from], request);
         }
@@ -242,7 +242,7 @@ impl Topology {
     pub(super) fn handle_members(
         &mut self,
         detector: &mut Detector,
-        sender: Endpoint,
+        sender: PeerAddress,
         header: &Message,
         page: &Members,
         now: Instant,
@@ -275,7 +275,7 @@ impl Topology {
         for (name, address) in &page.members {
             let Ok(name) = name.parse() else { continue };
             let address = as_seen_from(*address, from);
-            self.add_candidate(detector, &name, address, Origin::Hearsay(source), now);
+            self.add_candidate(detector, &name, address, CandidateOrigin::Hearsay(source), now);
 
             // A member that has stopped answering is the failure detector's business, and shows as `down`.
             let is_known = name == *detector.name()
@@ -289,7 +289,7 @@ impl Topology {
     }
 
     /// Tracks the pages of one list at a time. Any other sender's list is a bonus, and needn't be complete.
-    fn count_page(&mut self, from: Endpoint, topology: &str, page: Page, now: Instant) {
+    fn count_page(&mut self, from: PeerAddress, topology: &str, page: Page, now: Instant) {
         let list = self.partial_list.get_or_insert_with(|| PartialList::new(from, topology, now));
         if list.from != from {
             return;
@@ -315,11 +315,11 @@ impl Topology {
         detector: &mut Detector,
         name: &NodeName,
         address: SocketAddr,
-        origin: Origin<'_>,
+        origin: CandidateOrigin<'_>,
         now: Instant,
     ) {
         let id = NodeId::of(name);
-        let has_joined = matches!(origin, Origin::Join);
+        let has_joined = matches!(origin, CandidateOrigin::Join);
         if let Some(candidate) = self.candidates.get_mut(&id) {
             candidate.has_joined |= has_joined;
             return;
@@ -341,8 +341,8 @@ impl Topology {
         debug!(node = %name, %address, topology = self.name, "probing candidate");
         self.candidates.insert(id, Candidate { since: now, has_joined });
         let join = match origin {
-            Origin::Join => None,
-            Origin::Hearsay(topology) => Some(topology),
+            CandidateOrigin::Join => None,
+            CandidateOrigin::Hearsay(topology) => Some(topology),
         };
         detector.probe_candidate(name, address, join, join.is_some() && !self.options.has_seeds, now);
     }
@@ -411,7 +411,7 @@ impl Topology {
         }
     }
 
-    /// Returns when to call [`Topology::handle_timeout`] next. The pruning can wait for another deadline.
+    /// Returns when to call [`TopologyDiscovery::handle_timeout`] next. The pruning can wait for another deadline.
     pub(super) fn poll_timeout(&self) -> Instant {
         self.partial_list.as_ref().map_or(self.round_at, |list| list.due.min(self.round_at))
     }
@@ -442,7 +442,7 @@ impl Topology {
 
         // With multicast, the daemon that we heard last stands in for a seed.
         if let Some((address, topology)) = self.heard.take() {
-            send_request(detector, vec![Endpoint::udp(address)], self.request(detector, &topology));
+            send_request(detector, vec![PeerAddress::udp(address)], self.request(detector, &topology));
         }
         if !self.options.has_seeds {
             return;
@@ -460,15 +460,15 @@ impl Topology {
         if let Some((address, _)) = self.seeds.last
             && self.is_settled(detector)
         {
-            to.extend(detector.endpoints_at([address]));
+            to.extend(detector.destinations_at([address]));
         }
         send_request(detector, Vec::from_iter(to), request.clone());
 
-        let living = self.living(detector);
+        let passed_on = self.passed_on(detector);
         // A seed that has members doesn't depend on the others, because they can always find it.
         let is_stranded = is_searching && (is_alone || !self.seeds.includes_local(detector));
         let (present, missing): (Vec<_>, Vec<_>) =
-            self.saved.addresses(is_stranded).partition(|(id, _)| living.contains(id));
+            self.saved.addresses(is_stranded).partition(|(id, _)| passed_on.contains(id));
 
         // Each daemon starts at its own place, so that together they get through a long list sooner.
         let turn = self.rounds.wrapping_add(usize::try_from(detector.id().0 >> 48).unwrap_or_default());
@@ -479,11 +479,11 @@ impl Topology {
         }
         for (id, address) in peers {
             let request = MembersRequest { saved_peer: Some(*id), ..request.clone() };
-            send_request(detector, detector.endpoints_at([*address]), request);
+            send_request(detector, detector.destinations_at([*address]), request);
         }
 
         // A member that has lost its state, or was switched off when we joined, may have no other way to find us.
-        for id in living {
+        for id in passed_on {
             self.rejoin(detector, id, now);
         }
     }
@@ -495,7 +495,7 @@ impl Topology {
         {
             let name = peer.name.clone();
             let topology = self.name.clone();
-            self.add_candidate(detector, &name, address, Origin::Hearsay(&topology), now);
+            self.add_candidate(detector, &name, address, CandidateOrigin::Hearsay(&topology), now);
         }
     }
 
@@ -525,8 +525,8 @@ impl Topology {
     /// Returns the longest wait between two requests, on average. A restarted seed has to hear from some member within
     /// [`JOIN_TIME`], and only the living ones share that work.
     fn retry_limit(&self, detector: &Detector) -> Duration {
-        let living = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
-        LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living)
+        let answering = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
+        LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * answering)
     }
 
     /// Whether the daemon has members, and one of its current seeds has answered before. It's then in no hurry: that
@@ -538,28 +538,28 @@ impl Topology {
 
     /// Returns a request for the members of another daemon's `topology`.
     fn request(&self, detector: &Detector, topology: &str) -> MembersRequest {
-        let living = self.living(detector);
+        let passed_on = self.passed_on(detector);
         // Without seeds, a watcher may hear several clusters in one topology, and must not merge them.
-        let count = if detector.is_watcher() && !self.options.has_seeds { 0 } else { living.len() };
+        let count = if detector.is_watcher() && !self.options.has_seeds { 0 } else { passed_on.len() };
         MembersRequest {
             topology: topology.to_owned(),
             reply_topology: self.name.clone(),
-            digest: Group::of(living.into_iter()),
+            digest: Group::of(passed_on.into_iter()),
             count: u32::try_from(count).unwrap_or(u32::MAX),
             saved_peer: None,
         }
     }
 
     /// Returns the nodes that are passed on to other daemons, including the local one.
-    fn living(&self, detector: &Detector) -> BTreeSet<NodeId> {
-        let is_living =
+    fn passed_on(&self, detector: &Detector) -> BTreeSet<NodeId> {
+        let is_passed_on =
             |id: &&NodeId| detector.peers().get(**id).is_some_and(|peer| self.is_passed_on(detector, peer));
-        let mut living = BTreeSet::from_iter(self.members.iter().filter(is_living).copied());
-        living.extend(self.candidates.iter().filter(|(_, it)| it.has_joined).map(|(id, _)| *id));
+        let mut passed_on = BTreeSet::from_iter(self.members.iter().filter(is_passed_on).copied());
+        passed_on.extend(self.candidates.iter().filter(|(_, it)| it.has_joined).map(|(id, _)| *id));
         if !detector.is_watcher() {
-            living.insert(detector.id());
+            passed_on.insert(detector.id());
         }
-        living
+        passed_on
     }
 
     fn is_passed_on(&self, detector: &Detector, peer: &Peer) -> bool {
@@ -643,7 +643,7 @@ impl Topology {
         let reaches_member = self.reaches_member(detector);
         // A seed is its own answer if it has members to pass on, or if there is nobody else to ask.
         let is_working_seed = self.seeds.includes_local(detector)
-            && (reaches_member || self.seeds.best_rank(detector) == Rank::Own);
+            && (reaches_member || self.seeds.best_rank(detector) == AnswerRank::Own);
         let is_awaited = if self.is_settled(detector) {
             (1..=SETTLED_MISSES_MAX).contains(&self.misses)
         } else {
@@ -708,11 +708,12 @@ impl Topology {
         if !self.options.has_seeds {
             return None;
         }
-        let living = self.living(detector);
-        for peer in living.iter().filter_map(|id| detector.peers().get(*id)).filter(|peer| peer.is_alive()) {
+        let passed_on = self.passed_on(detector);
+        for peer in passed_on.iter().filter_map(|id| detector.peers().get(*id)).filter(|peer| peer.is_alive())
+        {
             self.saved.remember(peer, now);
         }
-        Some(self.saved.save(&living, now))
+        Some(self.saved.save(&passed_on, now))
     }
 
     /// Returns the time between two rounds, which grows with the cluster.
@@ -738,7 +739,7 @@ mod tests {
         let options = Options { timeout: Duration::from_secs(1), port: 7950, seed: 1 };
         let mut detector = Detector::new(options, Description::of_watcher(), now);
         let options = DiscoveryOptions { has_seeds: true, ..DiscoveryOptions::default() };
-        let mut topology = Topology::new("lan".to_owned(), options, now);
+        let mut topology = TopologyDiscovery::new("lan".to_owned(), options, now);
 
         for number in 0..3_000 {
             let mut peer = Peer::new(format!("n@{number}").parse().unwrap(), now);

@@ -168,9 +168,9 @@ pub(super) fn clearance(peers: &Peers, roster: &Roster, test: &ConnectionTest) -
     silent.find(|id| peers.get(*id).is_some_and(can_close)).map_or(Clearance::Clear, Clearance::Stale)
 }
 
-fn stale(holder: &str, other: NodeId, peers: &Peers) -> String {
+fn stale(owner: &str, other: NodeId, peers: &Peers) -> String {
     let other = peers.get(other).map_or("a node", |peer| peer.name.as_str());
-    format!("{holder} or one of its peers has a silent connection to {other}")
+    format!("{owner} or one of its peers has a silent connection to {other}")
 }
 
 fn refusal(obstacle: &str) -> Reason {

@@ -53,12 +53,12 @@ struct Unreachable {
     name: NodeName,
     /// When the connection may be closed.
     due: Instant,
-    connection: Connection,
+    connection: ConnectionFate,
 }
 
 /// The connection to an unreachable node. The last two states only end when the node answers.
 #[derive(Debug, PartialEq, Eq)]
-enum Connection {
+enum ConnectionFate {
     /// No vote has been held yet.
     Open,
     /// This daemon has agreed in every vote since this time, but no order to close has arrived.
@@ -91,7 +91,7 @@ impl Vote {
             self.unreachable.entry(*id).or_insert_with(|| Unreachable {
                 name: peer.name.clone(),
                 due: now + self.disconnect_after,
-                connection: Connection::Open,
+                connection: ConnectionFate::Open,
             });
         }
 
@@ -100,7 +100,7 @@ impl Vote {
 
     /// Whether the last vote about an unreachable node has failed.
     pub(super) fn is_kept(&self, id: NodeId) -> bool {
-        self.unreachable.get(&id).is_some_and(|node| matches!(node.connection, Connection::Kept(_)))
+        self.unreachable.get(&id).is_some_and(|node| matches!(node.connection, ConnectionFate::Kept(_)))
     }
 
     /// Returns the earliest time of the next vote.
@@ -128,7 +128,7 @@ impl Vote {
     ) -> Ballot {
         for node in self.unreachable.values_mut() {
             if node.is_overdue(now) && !test.connected.contains(&node.name) {
-                node.connection = Connection::Absent;
+                node.connection = ConnectionFate::Absent;
             }
         }
 
@@ -180,7 +180,7 @@ impl Vote {
     pub(super) fn close(&mut self, group: Group) -> Option<GuardOutput> {
         let Ballot { closing, .. } = self.cast.take_if(|ballot| ballot.group == group)?;
         for node in self.unreachable.values_mut().filter(|node| closing.contains(&node.name)) {
-            node.connection = Connection::Closed;
+            node.connection = ConnectionFate::Closed;
         }
         debug!(nodes = ?closing, "closing connections after a vote");
         Some(GuardOutput::Close(closing))
@@ -205,7 +205,7 @@ impl Vote {
             None => Some(format!("{voter} did not answer the vote")),
         });
 
-        let cause = self.doubt(roster, test, now).or_else(|| dissent.map(Reason::new));
+        let cause = self.blocker(roster, test, now).or_else(|| dissent.map(Reason::new));
         self.record_vote(now, |node| {
             let cause = objection(detector, roster, &node.name, test).or_else(|| cause.clone());
             if cause.is_none() && !roster.is_guarded(&node.name) {
@@ -226,15 +226,15 @@ impl Vote {
         test: &ConnectionTest,
         now: Instant,
     ) -> Vec<GuardOutput> {
-        let doubt = self.doubt(roster, test, now);
+        let blocker = self.blocker(roster, test, now);
         let leader = detector.peers().get(leader).map_or("another node", |peer| peer.name.as_str());
         let dissent = Reason::new(format!("the connected nodes do not agree; {leader}'s log says why"));
         self.record_vote(now, |node| {
-            let own_reason = objection(detector, roster, &node.name, test).or_else(|| doubt.clone());
+            let own_reason = objection(detector, roster, &node.name, test).or_else(|| blocker.clone());
             let has_failed = match &node.connection {
-                Connection::Voted(since) => now >= *since + AGREEMENT_TIME_MAX,
+                ConnectionFate::Voted(since) => now >= *since + AGREEMENT_TIME_MAX,
                 // Once we've inferred a failure, further polls only confirm it.
-                connection => *connection == Connection::Kept(dissent.clone()),
+                connection => *connection == ConnectionFate::Kept(dissent.clone()),
             };
             own_reason.or_else(|| has_failed.then(|| dissent.clone()))
         })
@@ -252,21 +252,23 @@ impl Vote {
             return Some(format!("its connection is not closed early, because {cause}"));
         };
         Some(match connection {
-            Connection::Open | Connection::Voted(_) => {
+            ConnectionFate::Open | ConnectionFate::Voted(_) => {
                 let seconds = due.saturating_duration_since(now).as_secs_f64().ceil();
                 format!("any connection to it will be closed in {seconds}s, if all connected nodes agree")
             }
-            Connection::Kept(reason) => {
+            ConnectionFate::Kept(reason) => {
                 let help = reason.help().map(|help| format!("; {help}")).unwrap_or_default();
                 format!("its connection is not closed early: {reason}{help}")
             }
-            Connection::Closed => "its connection was closed, because all connected nodes agreed".to_owned(),
-            Connection::Absent => "it has no visible connection to close".to_owned(),
+            ConnectionFate::Closed => {
+                "its connection was closed, because all connected nodes agreed".to_owned()
+            }
+            ConnectionFate::Absent => "it has no visible connection to close".to_owned(),
         })
     }
 
     /// Returns why no vote can pass, if our own test shows a connected node that can't take part.
-    fn doubt(&self, roster: &Roster, test: &ConnectionTest, now: Instant) -> Option<Reason> {
+    fn blocker(&self, roster: &Roster, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
         if let Some(name) = self.outsider(roster, test, now) {
             let reason =
@@ -291,9 +293,9 @@ impl Vote {
     ) -> Vec<GuardOutput> {
         let mut changes = Vec::new();
         for node in self.unreachable.values_mut().filter(|node| node.is_overdue(now)) {
-            let since = if let Connection::Voted(since) = node.connection { since } else { now };
-            let next = reason(node).map_or(Connection::Voted(since), Connection::Kept);
-            if let Connection::Kept(reason) = &next
+            let since = if let ConnectionFate::Voted(since) = node.connection { since } else { now };
+            let next = reason(node).map_or(ConnectionFate::Voted(since), ConnectionFate::Kept);
+            if let ConnectionFate::Kept(reason) = &next
                 && next != node.connection
             {
                 changes.push(GuardOutput::Kept(node.name.clone(), reason.clone()));
@@ -310,7 +312,7 @@ impl Vote {
 
 impl Unreachable {
     fn is_open(&self) -> bool {
-        !matches!(self.connection, Connection::Closed | Connection::Absent)
+        !matches!(self.connection, ConnectionFate::Closed | ConnectionFate::Absent)
     }
 
     fn is_overdue(&self, now: Instant) -> bool {

@@ -50,7 +50,7 @@ fn the_largest_messages_fit_in_a_datagram() {
         Description { revision, observer: Some(id), topologies, ..Description::new(node, true) };
     let mut digest = Digest::default();
     digest.replace(3, 0, u64::MAX);
-    let from = Endpoint::tcp((Ipv6Addr::from(u128::MAX), u16::MAX).into());
+    let from = PeerAddress::tcp((Ipv6Addr::from(u128::MAX), u16::MAX).into());
     let ack = Ack {
         ping: Ping { number, relay_to: Some(from) },
         description,
@@ -101,8 +101,8 @@ fn messages_have_the_bytes_of_the_last_release() {
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
     digest.replace(sender.0, frozen.version(), description.version());
-    let from = Endpoint::tcp("[fd00::1]:7950".parse().unwrap());
-    let ping = Ping { number, relay_to: Some(Endpoint::udp("10.0.0.2:7950".parse().unwrap())) };
+    let from = PeerAddress::tcp("[fd00::1]:7950".parse().unwrap());
+    let ping = Ping { number, relay_to: Some(PeerAddress::udp("10.0.0.2:7950".parse().unwrap())) };
     let ack = Ack { ping, description, digest, is_subscribed: true, refusal: None };
     let alerts = [Liveness::Unreachable, Liveness::Stopped, Liveness::Frozen]
         .map(|liveness| Alert { target: id, result: ProbeResult { liveness, incarnation } });

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct Interest {
-    pub(crate) standing: Standing,
+    pub(crate) rank: PeerRank,
     /// The peer's topologies that our pings ask to join, while discovery has it as a candidate.
     pub(crate) joins: Vec<String>,
     /// If set, the membership wants an ack to a ping sent after this time, even if the description is unchanged.
@@ -14,7 +14,7 @@ pub(crate) struct Interest {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum PeerRank {
     /// Only discovery wants it, because another daemon or a heartbeat has named it.
     #[default]
     Candidate,
@@ -27,6 +27,6 @@ pub(crate) enum Standing {
 impl Interest {
     /// Whether the peer will probably answer.
     pub(crate) fn expects_answer(&self) -> bool {
-        self.standing != Standing::Listed
+        self.rank != PeerRank::Listed
     }
 }

@@ -12,35 +12,35 @@ use crate::message::NodeId;
 #[derive(Debug)]
 pub(crate) enum State {
     /// Its first probe hasn't ended.
-    New(Arrival),
+    New(PeerArrival),
     /// That probe has ended without an ack, and nobody has told us that the peer ever ran.
     Unanswered,
     /// It answers.
-    Alive(Contact),
+    Alive(AliveDetails),
     /// An ack is overdue, or another daemon has found it dead. It counts as alive until its probe ends.
-    Suspect(Contact),
+    Suspect(AliveDetails),
     /// It has stopped answering.
     Dead(Death),
 }
 
 /// Evidence that can change a state.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Evidence {
+pub(super) enum PeerInput {
     /// A fresh ack has arrived. Other descriptions only count for a peer that is alive already, so they change nothing.
     Ack,
     /// A probe has become suspicious.
-    Doubt,
+    Overdue,
     /// A fresh ack has ended that probe. An ack to a ping from before the probe doesn't.
     Refutation,
     /// A probe has ended without an ack, and without a reason to believe that the peer ever ran.
     NoAnswer,
     /// A probe or a port test has shown at this time that the peer is dead.
-    Death(Cause, Instant),
+    Death(DeathCause, Instant),
 }
 
 /// How a new peer came to us, which shapes its first probe.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Arrival {
+pub(crate) struct PeerArrival {
     /// Whether it answered before the local daemon restarted.
     pub(crate) is_restored: bool,
     /// Whether it has heard of us too, and it's up to the peer to send the first ping.
@@ -49,7 +49,7 @@ pub(crate) struct Arrival {
 
 /// What we know about a peer while it answers.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Contact {
+pub(crate) struct AliveDetails {
     /// The version of its description, for the digest.
     pub(super) version: u64,
     /// The witness that relayed its last ack. In a partial partition, few others can.
@@ -61,7 +61,7 @@ pub(crate) struct Contact {
 /// What we know about a peer while it's dead.
 #[derive(Debug)]
 pub(crate) struct Death {
-    pub(crate) cause: Cause,
+    pub(crate) cause: DeathCause,
     /// The time of the latest verdict or departure. Only an ack to a later ping revives the peer.
     pub(crate) since: Instant,
     /// Until when the peer is spared our probes, because it seems to be working through a backlog.
@@ -72,7 +72,7 @@ pub(crate) struct Death {
 
 /// What has died, according to the peer's TCP port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum DeathCause {
     /// The machine answers, but the daemon doesn't.
     Daemon(Halt),
     /// The machine doesn't answer. If its daemon had halted before, it will presumably come back that way.
@@ -90,22 +90,22 @@ pub(crate) enum Halt {
 
 impl State {
     /// Makes the transition that the evidence calls for, if there is one.
-    pub(super) fn apply(&mut self, evidence: Evidence) {
-        *self = match (std::mem::replace(self, Self::Unanswered), evidence) {
-            (Self::New(_) | Self::Unanswered | Self::Dead(_), Evidence::Ack) => {
-                Self::Alive(Contact::default())
+    pub(super) fn apply(&mut self, input: PeerInput) {
+        *self = match (std::mem::replace(self, Self::Unanswered), input) {
+            (Self::New(_) | Self::Unanswered | Self::Dead(_), PeerInput::Ack) => {
+                Self::Alive(AliveDetails::default())
             }
-            (Self::New(_), Evidence::NoAnswer) => Self::Unanswered,
+            (Self::New(_), PeerInput::NoAnswer) => Self::Unanswered,
 
-            (Self::Alive(contact), Evidence::Doubt) => Self::Suspect(contact),
-            (Self::Suspect(contact), Evidence::Refutation) => Self::Alive(contact),
+            (Self::Alive(details), PeerInput::Overdue) => Self::Suspect(details),
+            (Self::Suspect(details), PeerInput::Refutation) => Self::Alive(details),
 
             // A peer that has never answered us gets here if a witness has found it dead.
             (
                 Self::New(_) | Self::Unanswered | Self::Alive(_) | Self::Suspect(_),
-                Evidence::Death(cause, at),
+                PeerInput::Death(cause, at),
             ) => Self::Dead(Death { cause, since: at, backlog_until: None, suspicion: Box::default() }),
-            (Self::Dead(death), Evidence::Death(cause, at)) => {
+            (Self::Dead(death), PeerInput::Death(cause, at)) => {
                 Self::Dead(Death { cause: cause.after(death.cause), since: at, backlog_until: None, ..death })
             }
 
@@ -123,28 +123,28 @@ impl State {
         }
     }
 
-    pub(super) fn contact(&self) -> Option<&Contact> {
-        if let Self::Alive(contact) | Self::Suspect(contact) = self { Some(contact) } else { None }
+    pub(super) fn details(&self) -> Option<&AliveDetails> {
+        if let Self::Alive(details) | Self::Suspect(details) = self { Some(details) } else { None }
     }
 
-    pub(super) fn contact_mut(&mut self) -> Option<&mut Contact> {
-        if let Self::Alive(contact) | Self::Suspect(contact) = self { Some(contact) } else { None }
+    pub(super) fn details_mut(&mut self) -> Option<&mut AliveDetails> {
+        if let Self::Alive(details) | Self::Suspect(details) = self { Some(details) } else { None }
     }
 }
 
-impl Evidence {
+impl PeerInput {
     /// Returns the evidence that a verdict amounts to. One that isn't a death is [`Liveness::Unanswered`].
     pub(super) fn of_verdict(liveness: Liveness, now: Instant) -> Self {
         match liveness {
-            Liveness::Unreachable => Self::Death(Cause::Unreachable { daemon: None }, now),
-            Liveness::Frozen => Self::Death(Cause::Daemon(Halt::Frozen), now),
-            Liveness::Stopped => Self::Death(Cause::Daemon(Halt::Stopped), now),
+            Liveness::Unreachable => Self::Death(DeathCause::Unreachable { daemon: None }, now),
+            Liveness::Frozen => Self::Death(DeathCause::Daemon(Halt::Frozen), now),
+            Liveness::Stopped => Self::Death(DeathCause::Daemon(Halt::Stopped), now),
             _ => Self::NoAnswer,
         }
     }
 }
 
-impl Cause {
+impl DeathCause {
     /// Returns how the daemon had halted when its machine last answered, if it had.
     pub(crate) fn halt(self) -> Option<Halt> {
         match self {

@@ -68,7 +68,7 @@ impl Controller {
 
     pub(super) fn on_role_result(&mut self, id: &LocalId, result: RoleResult, now: Now) {
         let Some(tracker) = self.ctx.tracker_mut(id) else { return };
-        tracker.handle_role(result.role, result.is_held);
+        tracker.handle_role(result.role, result.is_active);
         self.publish_node(id, now);
     }
 

@@ -13,7 +13,7 @@ pub(crate) struct Context {
     /// The daemon's own node, which is the only one that plugins know of.
     pub(crate) local_node: LocalNodeTracker,
     pub(super) services: BTreeMap<Arc<str>, LocalNodeTracker>,
-    pub(crate) meters: Arc<Counters>,
+    pub(crate) counters: Arc<Counters>,
 }
 
 impl Context {

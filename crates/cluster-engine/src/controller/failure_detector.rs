@@ -25,7 +25,7 @@ use cluster_detector::{
 };
 use tracing::{debug, info, warn};
 
-use self::{address_tests::AddressTests, guard::GuardedDials, secrets::Secrets, seeds::SeedLists};
+use self::{address_tests::AddressTests, guard::GuardedDials, secrets::SecretsInUse, seeds::SeedLists};
 pub use self::{secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
 use super::{
     input::{AddressOutcome, DetectorInput},
@@ -73,7 +73,7 @@ pub(super) struct FailureDetector {
     bound: IpAddr,
     /// The port at which other daemons reach this one.
     pub(super) public_port: u16,
-    secrets: Secrets,
+    secrets: SecretsInUse,
     pub(super) protocol: Protocol,
     /// `None` without `disconnect_after`.
     guard: Option<GuardedDials>,
@@ -121,7 +121,7 @@ impl FailureDetector {
             timeout: config.timeout,
             bound: port.address.ip(),
             public_port,
-            secrets: Secrets::new(port.secrets),
+            secrets: SecretsInUse::new(port.secrets),
             protocol,
             guard: disconnect_after.map(|_| GuardedDials::default()),
             seeds: SeedLists::default(),
@@ -256,9 +256,9 @@ impl FailureDetector {
     }
 
     /// Holds a dial back until the guard has ruled on it. It then appears in [`Self::take_dials`].
-    pub(super) fn hold_dial(&mut self, effect: Effect, is_new: bool, now: Instant) {
+    pub(super) fn defer_dial(&mut self, effect: Effect, is_new: bool, now: Instant) {
         if let Some(guard) = &mut self.guard {
-            guard.hold(&mut self.protocol, effect, is_new, now);
+            guard.defer(&mut self.protocol, effect, is_new, now);
         }
     }
 
@@ -513,12 +513,12 @@ impl FailureDetector {
     /// Shows the members whose endpoints probably don't lead to them, and logs the new ones.
     fn publish_misaddressed(&self, now: Instant) {
         let Some(detector) = self.protocol.detector() else { return };
-        let demand = self.counters.demand();
+        let requested = self.counters.requested_services();
         let problems = self.address_tests.problems(detector, &self.subnets, now);
 
         let mut published = self.counters.misaddressed_members.lock();
         for (member, problem) in &problems {
-            if published.get(&member.name) != Some(problem) && demand.covers(member) {
+            if published.get(&member.name) != Some(problem) && requested.covers(member) {
                 warn!(node = %member.name, details = problem.message(), help = problem.help(), "clients may not reach a node");
             }
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, PortState, SecretHolder, UpdatedNode};
-use cluster_detector::{ConnectionTest, Endpoint, NodeId};
+use cluster_detector::{ConnectionTest, NodeId, PeerAddress};
 use cluster_types::Secret;
 use tokio::sync::oneshot;
 
@@ -48,7 +48,7 @@ pub enum Input<'a> {
 /// A datagram, or the result of a [`DetectorOutput`](super::DetectorOutput).
 pub enum DetectorInput<'a> {
     /// A datagram has arrived.
-    Datagram(Endpoint, &'a [u8]),
+    Datagram(PeerAddress, &'a [u8]),
     /// More datagrams are waiting after a batch of this size. It takes the place of [`Input::Timeout`], since a missing
     /// answer may be among them.
     Backlog(usize),

@@ -26,7 +26,7 @@ use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_types::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::warn;
 
-use self::{attachments::Attachments, attributes::Attributes, drain::DrainTracker, roles::Roles};
+use self::{attachments::Attachments, attributes::LocalAttributes, drain::DrainTracker, roles::Roles};
 use crate::{
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     error::StartError,
@@ -70,7 +70,7 @@ pub(crate) struct LocalNodeTracker {
     pub(super) running_check: Option<Arc<dyn HealthCheck>>,
     pub(super) role_checks: RoleChecks,
     attachments: Attachments,
-    attributes: Attributes,
+    attributes: LocalAttributes,
     drain: DrainTracker,
     roles: Roles,
     check: CheckState,
@@ -103,7 +103,7 @@ enum CheckState {
 impl LocalNodeTracker {
     /// Creates a tracker for the configured node.
     pub(crate) fn new(local: LocalNode) -> Self {
-        let mut attributes = Attributes::default();
+        let mut attributes = LocalAttributes::default();
         attributes.configure(&local.attributes);
         Self { local, attributes, ..Self::default() }
     }

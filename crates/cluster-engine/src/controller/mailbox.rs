@@ -33,7 +33,7 @@ impl InstanceEvent {
             }
             // A plugin that will never work can say that it's starting, too.
             (InstanceId::Strategy(_), Self::Status(status)) if status.health != Health::Starting => {
-                Some(Sign::Life)
+                Some(Sign::Activity)
             }
             // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
             (InstanceId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),
@@ -76,7 +76,7 @@ impl PendingReports {
             Report::Reset(view) => view.completeness == Completeness::Partial && view.nodes.is_empty(),
             Report::Apply(_) => false,
         };
-        if self.reports.iter().all(is_placeholder) { Sign::Life } else { Sign::Work }
+        if self.reports.iter().all(is_placeholder) { Sign::Activity } else { Sign::Work }
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn only_a_real_answer_shows_that_a_strategy_works() {
         let sign = |report| PendingReports { start: 1, reports: vec![report] }.sign();
-        assert_eq!(sign(Report::Reset(View::partial([]))), Sign::Life);
+        assert_eq!(sign(Report::Reset(View::partial([]))), Sign::Activity);
         assert_eq!(sign(view(&[])), Sign::Work);
     }
 
@@ -171,7 +171,7 @@ mod tests {
         let status = |health| InstanceEvent::Status(InstanceStatus::new(health, None));
         assert_eq!(sign(status(Health::Starting)), None);
         assert_eq!(sign(InstanceEvent::Exited(ExitReason::Failed("bad".into()))), None);
-        assert_eq!(sign(status(Health::Degraded)), Some(Sign::Life));
+        assert_eq!(sign(status(Health::Degraded)), Some(Sign::Activity));
     }
 
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.

@@ -49,12 +49,12 @@ impl Controller {
                 let snapshot = self.membership.snapshot();
                 let is_new =
                     snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
-                return detector.hold_dial(effect, is_new, now.instant);
+                return detector.defer_dial(effect, is_new, now.instant);
             }
             // The dial may still be held here, or may have reached the connector, so cancel it in both
             // places.
             (Some(detector), Effect::Cancel { .. }) => {
-                detector.cancel_dials(|held| identity(held) == identity(&effect));
+                detector.cancel_dials(|deferred| identity(deferred) == identity(&effect));
             }
             _ => {}
         }

@@ -228,7 +228,7 @@ impl Controller {
                 self.membership.set_health(topology, health, Some(reason), now);
             }
             InstanceId::Connector(connector) => {
-                self.ctx.meters.connector_restarted(&instance.spec.plugin.name);
+                self.ctx.counters.connector_restarted(&instance.spec.plugin.name);
 
                 // If this connector was our view of the local node, we can't vouch for the node any more.
                 let down = LocalReport::Down(reason.clone().context("the node's connector is not running"));

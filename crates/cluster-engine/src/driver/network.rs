@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
-use cluster_detector::{DATAGRAM_BYTES_MAX, Endpoint, Transmit, Transport};
+use cluster_detector::{DATAGRAM_BYTES_MAX, PeerAddress, Transmit, Transport};
 
 use super::{socket::Sockets, streams::Streams};
 use crate::platform;
@@ -42,9 +42,9 @@ impl Network {
     }
 
     /// Passes the waiting datagrams to `handle`, and returns whether there may be more.
-    pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, &[u8])) -> bool {
+    pub(super) fn receive(&mut self, mut handle: impl FnMut(PeerAddress, &[u8])) -> bool {
         for (from, datagram) in std::mem::take(&mut self.streamed) {
-            handle(Endpoint::tcp(from), &datagram);
+            handle(PeerAddress::tcp(from), &datagram);
         }
 
         receive_batch(|buffer| self.sockets.udp.try_recv_from(buffer), handle)
@@ -67,7 +67,7 @@ impl Network {
         transmit: Transmit,
         for_spare: impl FnOnce(Transmit) -> Option<Vec<u8>>,
     ) -> bool {
-        let Endpoint { address, transport } = transmit.to;
+        let PeerAddress { address, transport } = transmit.to;
         if transport == Transport::Tcp {
             return self.streams.send(transmit.datagram, address);
         }
@@ -88,13 +88,13 @@ impl Network {
 /// Passes a batch of UDP datagrams to `handle`, and returns whether there may be more.
 fn receive_batch(
     mut try_recv_from: impl FnMut(&mut [u8]) -> io::Result<(usize, SocketAddr)>,
-    mut handle: impl FnMut(Endpoint, &[u8]),
+    mut handle: impl FnMut(PeerAddress, &[u8]),
 ) -> bool {
     // The extra byte makes an oversized datagram recognizable, instead of silently cutting it off.
     let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
     for _ in 0..BATCH_DATAGRAMS_MAX {
         match try_recv_from(&mut buffer) {
-            Ok((bytes, from)) => handle(Endpoint::udp(from), buffer.get(..bytes).unwrap_or_default()),
+            Ok((bytes, from)) => handle(PeerAddress::udp(from), buffer.get(..bytes).unwrap_or_default()),
             // If we stopped here, the timers would run before we had read the acks that are queued behind it.
             Err(error) if platform::concerns_one_datagram(&error) => {}
             Err(_) => return false,
@@ -122,7 +122,7 @@ mod tests {
         let mut senders = Vec::new();
         let has_more = receive_batch(|_| results.next().unwrap(), |from, _| senders.push(from));
 
-        assert_eq!(senders, [Endpoint::udp(peer)]);
+        assert_eq!(senders, [PeerAddress::udp(peer)]);
         assert!(!has_more);
     }
 }

@@ -30,17 +30,17 @@ const MACHINE_CONNECTIONS_MAX: usize = 64;
 /// How many datagrams can queue up for one connection, and how many received ones can wait.
 const QUEUED_MAX: usize = 64;
 
-type Received = (SocketAddr, Vec<u8>);
+type StreamDatagram = (SocketAddr, Vec<u8>);
 
 /// The open connections, by remote address.
 #[derive(Debug)]
 pub(super) struct Streams {
     queues: BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>,
-    received: (mpsc::Sender<Received>, mpsc::Receiver<Received>),
+    received: (mpsc::Sender<StreamDatagram>, mpsc::Receiver<StreamDatagram>),
     tasks: JoinSet<SocketAddr>,
     /// The limits are separate, so that incoming connections can never block our own.
     accepted: Arc<Semaphore>,
-    dialled: Arc<Semaphore>,
+    dialed: Arc<Semaphore>,
 }
 
 impl Streams {
@@ -50,7 +50,7 @@ impl Streams {
             received: mpsc::channel(QUEUED_MAX),
             tasks: JoinSet::new(),
             accepted: Arc::new(Semaphore::new(connection_limit(CONNECTIONS_MAX, 16))),
-            dialled: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            dialed: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         }
     }
 
@@ -74,7 +74,7 @@ impl Streams {
     }
 
     /// Waits for a datagram, and appends all that have arrived. Cancel safe.
-    pub(super) async fn receive(&mut self, datagrams: &mut Vec<Received>) {
+    pub(super) async fn receive(&mut self, datagrams: &mut Vec<StreamDatagram>) {
         loop {
             tokio::select! {
                 _count = self.received.1.recv_many(datagrams, QUEUED_MAX) => return,
@@ -89,7 +89,7 @@ impl Streams {
     }
 
     fn open(&mut self, address: SocketAddr, accepted: Option<TcpStream>) {
-        let limit = if accepted.is_some() { &self.accepted } else { &self.dialled };
+        let limit = if accepted.is_some() { &self.accepted } else { &self.dialed };
         let Ok(permit) = Arc::clone(limit).try_acquire_owned() else { return };
 
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
@@ -109,7 +109,7 @@ async fn exchange(
     address: SocketAddr,
     accepted: Option<TcpStream>,
     mut queued: mpsc::Receiver<Vec<u8>>,
-    received: mpsc::Sender<Received>,
+    received: mpsc::Sender<StreamDatagram>,
 ) -> io::Result<()> {
     let mut stream = match accepted {
         Some(stream) => stream,

@@ -71,13 +71,13 @@ impl Discovered for &'static str {
 
 /// A closure that lists nodes.
 #[derive(Clone)]
-pub(crate) struct Lookup {
+pub(crate) struct LookupClosure {
     closure: Arc<dyn Fn() -> BoxFuture<'static, Found> + Send + Sync>,
     /// Whether it returns nodes with their names, and not just addresses.
     pub(crate) has_names: bool,
 }
 
-impl Lookup {
+impl LookupClosure {
     pub(crate) fn new<F, T, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Vec<T>, E>> + Send + 'static,

@@ -10,8 +10,8 @@ struct Pair {
     starts: u64,
 }
 
-fn address(daemon: usize) -> Endpoint {
-    Endpoint::udp((Ipv4Addr::new(10, 0, 0, u8::try_from(daemon).unwrap()), 7950).into())
+fn address(daemon: usize) -> PeerAddress {
+    PeerAddress::udp((Ipv4Addr::new(10, 0, 0, u8::try_from(daemon).unwrap()), 7950).into())
 }
 
 fn sessions(cluster: &str, secrets: &[&str], seed: u64) -> Sessions {
@@ -51,7 +51,7 @@ impl Pair {
 
     /// Passes a datagram to a daemon. It comes from a spare socket.
     fn receive(&mut self, to: usize, datagram: &[u8]) -> Result<Option<String>, Rejection> {
-        let from = Endpoint::udp((address(1 - to).address.ip(), 40_000).into());
+        let from = PeerAddress::udp((address(1 - to).address.ip(), 40_000).into());
         let Received::Message(source, message) = self.daemons[to].receive(from, datagram, self.now)? else {
             return Ok(None);
         };
@@ -248,7 +248,7 @@ fn long_silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_se
     let mut pair = Pair::new();
     assert!(pair.is_connected());
     for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {
-        let absent = Endpoint::udp((Ipv4Addr::new(10, 1, 0, 1), port).into());
+        let absent = PeerAddress::udp((Ipv4Addr::new(10, 1, 0, 1), port).into());
         for daemon in &mut pair.daemons {
             daemon.send(absent, b"ping", pair.now);
         }
@@ -266,7 +266,7 @@ fn long_silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_se
 #[test]
 fn answers_go_to_the_source_and_count_for_the_address_that_was_dialled() {
     let mut pair = Pair::new();
-    let translated = Endpoint::udp((Ipv4Addr::new(192, 0, 2, 1), 40_000).into());
+    let translated = PeerAddress::udp((Ipv4Addr::new(192, 0, 2, 1), 40_000).into());
     pair.send(0, "ping");
     let mut pass = |from: usize| {
         let Transmit { to, datagram, .. } = pair.daemons[from].poll_transmit().unwrap();

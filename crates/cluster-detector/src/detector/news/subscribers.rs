@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    datagram::{Endpoint, Transport},
+    datagram::{PeerAddress, Transport},
     timing::RENEWAL_PERIOD,
 };
 
@@ -21,18 +21,18 @@ const SUBSCRIBERS_MAX: usize = 8_192;
 
 /// Subscribers, each with the end of its lease.
 #[derive(Debug, Default)]
-pub(crate) struct Subscribers(BTreeMap<Endpoint, Instant>);
+pub(crate) struct Subscribers(BTreeMap<PeerAddress, Instant>);
 
 impl Subscribers {
     /// Adds or renews a subscriber. TCP can't be used to subscribe, because idle connections get closed.
-    pub(crate) fn insert(&mut self, subscriber: Endpoint, now: Instant) {
+    pub(crate) fn insert(&mut self, subscriber: PeerAddress, now: Instant) {
         let has_room = self.0.len() < SUBSCRIBERS_MAX || self.0.contains_key(&subscriber);
         if has_room && subscriber.transport == Transport::Udp {
             self.0.insert(subscriber, now + LEASE);
         }
     }
 
-    pub(crate) fn remove(&mut self, subscriber: Endpoint) {
+    pub(crate) fn remove(&mut self, subscriber: PeerAddress) {
         self.0.remove(&subscriber);
     }
 
@@ -40,7 +40,7 @@ impl Subscribers {
         self.0.retain(|_, end| now < *end);
     }
 
-    pub(crate) fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = PeerAddress> {
         self.0.keys().copied()
     }
 }

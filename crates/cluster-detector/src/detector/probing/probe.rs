@@ -54,7 +54,7 @@ struct PortAnswer {
 
 /// Another daemon's verdict on the peer, from an alert or a nack.
 #[derive(Debug, Clone, Copy)]
-struct Report {
+struct RemoteVerdict {
     result: ProbeResult,
     /// The number of witnessed rounds when the first alert arrived. `None` if there have only been nacks.
     alerted_at: Option<u32>,
@@ -80,7 +80,7 @@ pub(crate) struct Probe {
     last_witnessed: Option<Instant>,
     /// Rounds that the fastest reply of a witness has taken.
     round_trip: Option<u32>,
-    report: Option<Report>,
+    report: Option<RemoteVerdict>,
     port_answer: Option<PortAnswer>,
     has_widened: bool,
     /// Whether a message of the peer has caused a ping between two rounds.
@@ -141,7 +141,8 @@ impl Probe {
 
     /// Handles a witness's own verdict. It may be out of date, so it doesn't shorten the probe.
     pub(crate) fn handle_opinion(&mut self, result: ProbeResult) {
-        self.report.get_or_insert(Report { result, alerted_at: None, is_refuted: false }).result = result;
+        self.report.get_or_insert(RemoteVerdict { result, alerted_at: None, is_refuted: false }).result =
+            result;
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {

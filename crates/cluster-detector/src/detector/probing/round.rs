@@ -26,7 +26,7 @@
 //! |---|---|---|
 //! | 0 and 1 | a plain ping, and in round 1 the port test | every prober |
 //! | 10 | a checkpoint: pings by UDP, by TCP and through witnesses | every prober |
-//! | 6, 14, 18, 22, 26 and 30 | a plain ping | those that don't [hold back](Situation::holds_back) |
+//! | 6, 14, 18, 22, 26 and 30 | a plain ping | those that don't [hold back](Situation::defers) |
 //! | 24, 38, 52 … | a checkpoint | the same |
 //! | 17, 33, 49 … | only a port test | every prober |
 //!
@@ -93,7 +93,7 @@ pub(crate) struct Situation {
     /// See [`Options::grace_rounds`](crate::Options::grace_rounds).
     pub(crate) grace_rounds: u32,
     /// Whether the peer is slow, and it's other daemons' turn to ping it.
-    pub(crate) holds_back: bool,
+    pub(crate) defers: bool,
 }
 
 /// Which of a round's destinations are pinged by TCP as well as by UDP.
@@ -184,7 +184,7 @@ impl Planner<'_> {
     /// packets, and then we need its ack before a real pause can add to the same grace period.
     fn repeats_slow_ping(&self) -> bool {
         let is_due = self.number > FIRST_CHECKPOINT && self.number % CHECKPOINT_ROUNDS == FIRST_CHECKPOINT;
-        is_due && self.probe.is_slow() && self.phase() != Phase::BackingOff && !self.situation.holds_back
+        is_due && self.probe.is_slow() && self.phase() != Phase::BackingOff && !self.situation.defers
     }
 
     fn is_port_answer_old(&self) -> bool {
@@ -333,6 +333,6 @@ impl Planner<'_> {
         let distance = (self.situation.grace_rounds.saturating_sub(SLOW_CHECKPOINT) / SLOW_ATTEMPTS).max(1);
 
         // Nobody skips the first. Its witnesses reveal an alert that we have missed, and its TCP a lack of UDP.
-        since_first == 0 || (since_first.is_multiple_of(distance) && !self.situation.holds_back)
+        since_first == 0 || (since_first.is_multiple_of(distance) && !self.situation.defers)
     }
 }

@@ -31,14 +31,14 @@ const MEMBERS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct AddressTests {
-    members: BTreeMap<NodeName, Paths>,
+    members: BTreeMap<NodeName, MemberPaths>,
     /// The member that had the last turn, and when the next turns are due.
     turn: Option<(NodeName, Instant)>,
 }
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
-struct Paths {
+struct MemberPaths {
     member: Arc<Member>,
     /// The node that answers the detector for the member.
     daemon: NodeName,
@@ -52,11 +52,11 @@ struct Paths {
     is_impaired: bool,
     /// Whether they are endpoints, and were all silent in the last test.
     are_all_silent: bool,
-    progress: Progress,
+    progress: TestProgress,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Progress {
+enum TestProgress {
     /// No test has ended since the member last changed or returned.
     #[default]
     Untested,
@@ -65,7 +65,7 @@ enum Progress {
     Tested,
 }
 
-impl Paths {
+impl MemberPaths {
     fn new(member: Arc<Member>) -> Self {
         Self {
             daemon: member.name.clone(),
@@ -75,7 +75,7 @@ impl Paths {
             has_worked: false,
             is_impaired: false,
             are_all_silent: false,
-            progress: Progress::Untested,
+            progress: TestProgress::Untested,
         }
     }
 
@@ -111,7 +111,7 @@ impl Paths {
 
     /// Whether the member needs a test. `direct` is the address at which the detector reaches it without a witness.
     fn is_due(&self, direct: Option<IpAddr>, serves_endpoints: bool) -> bool {
-        if self.progress == Progress::Testing {
+        if self.progress == TestProgress::Testing {
             return false;
         }
 
@@ -123,7 +123,7 @@ impl Paths {
 
         // Behind NAT, the addresses may work although the detector uses another. One test settles that.
         let is_doubtful = self.are_endpoints && !direct.is_some_and(|ip| self.addresses.contains_key(&ip));
-        self.are_all_silent || (is_doubtful && self.progress == Progress::Untested)
+        self.are_all_silent || (is_doubtful && self.progress == TestProgress::Untested)
     }
 }
 
@@ -133,7 +133,8 @@ impl AddressTests {
         let addresses: BTreeMap<_, _> =
             hosts.iter().filter_map(|(host, port)| Some((host.parse().ok()?, *port))).collect();
 
-        let paths = self.members.entry(member.name.clone()).or_insert_with(|| Paths::new(Arc::clone(member)));
+        let paths =
+            self.members.entry(member.name.clone()).or_insert_with(|| MemberPaths::new(Arc::clone(member)));
         paths.member = Arc::clone(member);
         paths.daemon = member.daemon_node().unwrap_or_else(|| member.name.clone());
         if paths.addresses != addresses {
@@ -177,8 +178,8 @@ impl AddressTests {
     pub(super) fn handle_answer(&mut self, name: &NodeName, daemon: SocketAddr) {
         if let Some(paths) = self.members.get_mut(name) {
             paths.has_worked |= paths.addresses.contains_key(&daemon.ip());
-            if paths.progress == Progress::Tested {
-                paths.progress = Progress::Untested;
+            if paths.progress == TestProgress::Tested {
+                paths.progress = TestProgress::Untested;
             }
         }
     }
@@ -219,7 +220,7 @@ impl AddressTests {
             let mut addresses = paths.addresses.clone();
             let shadowed = addresses.extract_if(.., |ip, _| is_ours(ip)).map(|(ip, _)| ip).collect();
 
-            paths.progress = Progress::Testing;
+            paths.progress = TestProgress::Testing;
             tests.push(AddressTest { name: name.clone(), addresses, daemon, shadowed });
         }
         tests
@@ -234,7 +235,7 @@ impl AddressTests {
         is_relayed: bool,
     ) -> Option<TestedHosts> {
         let paths = self.members.get_mut(name)?;
-        paths.progress = Progress::Tested;
+        paths.progress = TestProgress::Tested;
         let mut tested = match outcome {
             AddressOutcome::Tested(tested) => tested,
             // That's worth a warning. But it may be only our path that is broken, so the member stays an endpoint.

@@ -27,7 +27,7 @@ const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct GuardedDials {
     /// Dials that are waiting for permission, and when each was requested.
-    held: BTreeMap<NodeName, Vec<(Effect, Instant)>>,
+    deferred: BTreeMap<NodeName, Vec<(Effect, Instant)>>,
     /// Dials that the guard has ruled on, until the controller takes them.
     pub(super) decided: Vec<(Effect, Result<(), Reason>)>,
     /// Nodes that prevent closing a connection. Each has the time its warning is due, or `None` once it's
@@ -39,16 +39,16 @@ pub(super) struct GuardedDials {
 
 impl GuardedDials {
     /// Holds a dial back until the guard has ruled on it. It then appears in `decided`.
-    pub(super) fn hold(&mut self, protocol: &mut Protocol, effect: Effect, is_new: bool, now: Instant) {
+    pub(super) fn defer(&mut self, protocol: &mut Protocol, effect: Effect, is_new: bool, now: Instant) {
         if let Effect::Connect { node, deadline, .. } = &effect {
             protocol.request_dial(node.name(), is_new, now + deadline.mul_f64(WAIT_SHARE));
-            self.held.entry(node.name().clone()).or_default().push((effect, now));
+            self.deferred.entry(node.name().clone()).or_default().push((effect, now));
         }
     }
 
     /// Drops the dials that match, whether or not they have been ruled on.
     pub(super) fn cancel(&mut self, is_cancelled: impl Fn(&Effect) -> bool) {
-        self.held.values_mut().for_each(|held| held.retain(|(effect, _)| !is_cancelled(effect)));
+        self.deferred.values_mut().for_each(|deferred| deferred.retain(|(effect, _)| !is_cancelled(effect)));
         self.decided.retain(|(effect, _)| !is_cancelled(effect));
     }
 
@@ -92,7 +92,7 @@ impl GuardedDials {
                 warn!(%node, reason, help, "connection to an unreachable node kept");
             }
             GuardOutput::Dial(node, result) => {
-                for (mut effect, since) in self.held.remove(&node).unwrap_or_default() {
+                for (mut effect, since) in self.deferred.remove(&node).unwrap_or_default() {
                     // The time spent waiting comes out of the dial's deadline.
                     if let Effect::Connect { deadline, .. } = &mut effect {
                         *deadline = deadline.saturating_sub(now - since);

@@ -19,21 +19,21 @@ pub const SECRET_CHANGE_HELP: &str = "if they don't have the new secret, restore
 const LOSS_WITHIN: Duration = Duration::from_secs(30);
 
 /// The secrets in use.
-pub(super) struct Secrets {
+pub(super) struct SecretsInUse {
     values: Vec<String>,
-    last_change: Option<Change>,
+    last_change: Option<SecretRemoval>,
     /// The members that stopped answering after a change had ended our session with them.
     lost: BTreeSet<NodeName>,
 }
 
 /// A change that has removed a secret. In a correct rotation, the sessions that it ended begin again at once.
-struct Change {
+struct SecretRemoval {
     /// The members whose sessions it ended.
     interrupted: BTreeSet<NodeName>,
     blamed_until: Instant,
 }
 
-impl Secrets {
+impl SecretsInUse {
     pub(super) fn new(values: Vec<String>) -> Self {
         Self { values, last_change: None, lost: BTreeSet::new() }
     }
@@ -67,11 +67,11 @@ impl Secrets {
         // Members that have been removed get no further verdict.
         self.lost = protocol.watched().filter(|name| self.lost.contains(*name)).cloned().collect();
         if !interrupted.is_empty() {
-            self.last_change = Some(Change { interrupted, blamed_until: now + timeout + LOSS_WITHIN });
+            self.last_change = Some(SecretRemoval { interrupted, blamed_until: now + timeout + LOSS_WITHIN });
         }
     }
 
-    /// Handles the detector's verdict on a member. Returns whether [`Secrets::lost`] has changed.
+    /// Handles the detector's verdict on a member. Returns whether [`SecretsInUse::lost`] has changed.
     pub(super) fn handle_verdict(
         &mut self,
         name: &NodeName,
@@ -105,7 +105,7 @@ impl Secrets {
     }
 }
 
-impl fmt::Debug for Secrets {
+impl fmt::Debug for SecretsInUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secrets").field("lost", &self.lost).finish_non_exhaustive()
     }

@@ -20,24 +20,24 @@ use crate::{desired::DesiredTopology, net::host_and_port};
 const NODES_MAX: usize = 256;
 
 /// One part of a source, such as a DNS name.
-type Part = Option<Arc<str>>;
+type SeedPart = Option<Arc<str>>;
 
 /// The seeds of all topologies.
 ///
 /// Each seed has the name `seed@HOST` or `seed@HOST:PORT` here, so that it can be looked up like a member.
 #[derive(Debug, Default)]
 pub(super) struct SeedLists {
-    topologies: BTreeMap<TopologyName, Source>,
+    topologies: BTreeMap<TopologyName, SeedSource>,
     hosts: Hosts,
     /// Seeds whose failed lookup has been logged.
     unresolved: BTreeSet<NodeName>,
 }
 
 #[derive(Debug)]
-struct Source {
+struct SeedSource {
     config: DesiredTopology,
     /// The nodes that the strategy has reported. `None` until it has answered.
-    reported: Option<BTreeMap<(Part, NodeName), Node>>,
+    reported: Option<BTreeMap<(SeedPart, NodeName), Node>>,
 }
 
 impl SeedLists {
@@ -50,7 +50,7 @@ impl SeedLists {
                 _ => false,
             };
             let reported = previous.remove(name).filter(|it| is_same(&it.config)).and_then(|it| it.reported);
-            self.topologies.insert(name.clone(), Source { config: config.clone(), reported });
+            self.topologies.insert(name.clone(), SeedSource { config: config.clone(), reported });
         }
     }
 
@@ -136,9 +136,9 @@ impl SeedLists {
     }
 }
 
-impl Source {
+impl SeedSource {
     /// Drops the nodes that are gone, and adds those that a part reports.
-    fn update(&mut self, part: &Part, nodes: &NodeList, is_gone: impl Fn(&(Part, NodeName)) -> bool) {
+    fn update(&mut self, part: &SeedPart, nodes: &NodeList, is_gone: impl Fn(&(SeedPart, NodeName)) -> bool) {
         let reported = self.reported.get_or_insert_default();
         reported.retain(|key, _| !is_gone(key));
         for node in nodes.iter().flat_map(|record| record.to_node()) {

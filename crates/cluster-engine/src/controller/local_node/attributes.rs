@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_core::Member;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Attributes {
+pub(super) struct LocalAttributes {
     configured: BTreeMap<String, String>,
     /// `None` removes a configured attribute.
     overrides: BTreeMap<String, Option<String>>,
 }
 
-impl Attributes {
+impl LocalAttributes {
     /// Takes over the changes that a member was saved with.
     pub(super) fn restore(&mut self, saved: &Member) {
         self.overrides.clear();

@@ -23,7 +23,7 @@ pub enum Transport {
 /// Source or destination of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
-pub struct Endpoint {
+pub struct PeerAddress {
     /// IP address and port. For an accepted TCP connection, the port only identifies the connection.
     #[n(0)]
     pub address: SocketAddr,
@@ -32,7 +32,7 @@ pub struct Endpoint {
     pub transport: Transport,
 }
 
-impl Endpoint {
+impl PeerAddress {
     /// Returns the UDP port at an address.
     #[must_use]
     pub const fn udp(address: SocketAddr) -> Self {

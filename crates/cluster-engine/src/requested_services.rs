@@ -9,31 +9,31 @@ const SERVICES_MAX: usize = 256;
 
 /// The endpoints that have been asked for since the engine started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Demand {
+pub enum RequestedServices {
     /// Nobody has asked yet.
     #[default]
     None,
     /// These services' endpoints, by their names in lower case. It's empty if clients have only asked for nodes by name.
-    Services(BTreeSet<String>),
+    Named(BTreeSet<String>),
     /// Those of more services than are remembered.
     Any,
 }
 
-impl Demand {
+impl RequestedServices {
     /// Whether a problem with a member's addresses deserves a warning. Until somebody names a service, any member may matter.
     pub fn covers(&self, member: &Member) -> bool {
         match self {
-            Self::Services(names) if !names.is_empty() => {
+            Self::Named(names) if !names.is_empty() => {
                 member.services().any(|name| names.contains(&name.to_ascii_lowercase()))
             }
-            Self::Services(_) | Self::None | Self::Any => true,
+            Self::Named(_) | Self::None | Self::Any => true,
         }
     }
 
     /// Leaves out the services that no member has, so that a misspelled name doesn't silence every warning.
     #[must_use]
     pub fn among(mut self, snapshot: &Snapshot) -> Self {
-        if let Self::Services(names) = &mut self {
+        if let Self::Named(names) = &mut self {
             names.retain(|name| snapshot.members.instances(name).next().is_some());
         }
         self
@@ -41,10 +41,10 @@ impl Demand {
 
     pub(crate) fn add(&mut self, instances: Instances<'_>) {
         if *self == Self::None {
-            *self = Self::Services(BTreeSet::new());
+            *self = Self::Named(BTreeSet::new());
         }
 
-        if let Self::Services(names) = self
+        if let Self::Named(names) = self
             && let Instances::Service { name, .. } | Instances::Peers(name) = instances
         {
             names.insert(name.to_ascii_lowercase());
@@ -61,16 +61,16 @@ mod tests {
 
     #[test]
     fn services_are_remembered_up_to_a_limit() {
-        let mut demand = Demand::None;
+        let mut requested = RequestedServices::None;
         for name in ["web", "WEB"] {
-            demand.add(Instances::Service { name, tag: None });
+            requested.add(Instances::Service { name, tag: None });
         }
-        demand.add(Instances::Node("db-1"));
-        assert_eq!(demand, Demand::Services(["web".to_owned()].into()));
+        requested.add(Instances::Node("db-1"));
+        assert_eq!(requested, RequestedServices::Named(["web".to_owned()].into()));
 
         for number in 0..SERVICES_MAX {
-            demand.add(Instances::Peers(&number.to_string()));
+            requested.add(Instances::Peers(&number.to_string()));
         }
-        assert_eq!(demand, Demand::Any);
+        assert_eq!(requested, RequestedServices::Any);
     }
 }
