@@ -430,7 +430,7 @@ fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
     }
 
     for path in known.keys() {
-        // A pin can choose another version.
+        // A file that still exists can drop out of use, because a pin has chosen another version.
         let change = if path.exists() { "set aside" } else { "removed" };
         changes.push(format!("plugin file {} {change}", path.display()));
     }

@@ -94,7 +94,7 @@ impl Limits {
     }
 }
 
-/// A connection's standing, which each of its requests has as an extension.
+/// A connection's admission, which each of its requests has as an extension.
 pub(super) type Client = Arc<Mutex<Admission>>;
 
 /// What a connection's client has shown about itself.

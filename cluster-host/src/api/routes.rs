@@ -277,7 +277,7 @@ async fn update_node(
     let (_, snapshot) = state.backend.log().snapshot();
     let node = query.select(&*state.backend, &snapshot)?;
 
-    // That would succeed, and move no traffic at all.
+    // Changing the daemon's implicit node would succeed, but no requests go to that node, so refuse.
     let is_change = update.draining.is_some() || update.hold.is_some() || !update.attributes.is_empty();
     if is_change && node.as_deref().is_some_and(local_nodes::is_implicit) {
         let choices = local_nodes::choices(&snapshot, None);
@@ -346,7 +346,7 @@ async fn read_json<T: DeserializeOwned>(body: Body, help: &'static str) -> Resul
     let body = body.ok_or_else(|| {
         bad_request(format!("the body is incomplete, or has more than {BODY_BYTES_MAX} bytes"))
     })?;
-    // Serde would also read the fields from an array.
+    // Parse the body as an object first, because Serde would also accept an array of the fields' values.
     let object = serde_json::from_slice::<serde_json::Map<_, _>>(&body);
     object
         .and_then(|object| serde_json::from_value(object.into()))

@@ -372,7 +372,8 @@ fn check_version(registry: &PluginRegistry, part: &PluginUse) -> Option<Check> {
         && unused.manifest().name == used.manifest().name
         && unused.manifest().version != used.manifest().version;
 
-    // This is how an upgrade is dropped in, and the old file may be part of an image.
+    // Don't warn if a newer file overrides an older one. That's how an upgrade is dropped in, and the old file may be
+    // part of an image.
     let version = |source: Source<'_>| Version::parse(&source.manifest().version).ok();
     let is_upgrade = !used.is_shipped() && version(unused).is_some_and(|old| Some(old) < version(used));
 

@@ -85,7 +85,7 @@ async fn repeat(
             match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Err(error) => info!(role, err = %error, "node does not have the role"),
                 Ok(()) if is_active => info!(role, "node has the role"),
-                // The first pass, which isn't enough yet.
+                // The check has passed, but not often enough yet for the node to get the role.
                 Ok(()) => {}
             }
             results.send(RoleResult { role: role.clone(), is_active }).await.ok()?;

@@ -63,7 +63,7 @@ impl DaemonUser {
             words.extend(ours);
         }
 
-        // It also has a `PATH` of its own.
+        // `sudo` has its own `PATH`, so name the program by its full path.
         let program = env::current_exe().unwrap_or_else(|_| "cluster-host".into());
         words.push(program.display().to_string());
         words.extend(env::args_os().skip(1).map(|argument| argument.display().to_string()));

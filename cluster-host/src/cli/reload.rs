@@ -55,9 +55,9 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
     for daemon in daemons {
         match daemon.node {
             Ok(_) => {}
-            // It will read the files when it starts.
+            // A daemon that isn't running will read the files when it starts.
             Err(error) if error.kind == ErrorKind::NotRunning => continue,
-            // It's running but doesn't answer, so it may keep its old settings.
+            // The daemon is running but doesn't answer, so it may keep its old settings.
             Err(error) => {
                 refusals.push(error);
                 continue;

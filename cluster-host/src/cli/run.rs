@@ -422,7 +422,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
                 let notifier = Arc::clone(&notifier);
                 tasks.spawn(async move {
                     notifier.reloading().await;
-                    // The result is logged.
+                    // The reload logs its own result.
                     drop(handle.reload().await);
                     notifier.ready(&handle).await;
                 });
@@ -479,7 +479,7 @@ async fn reload_on_other_addresses(handle: HostHandle, announces_all: bool, in_n
         if can_reload && addresses != announced {
             info!(?addresses, "addresses of the machine changed; reloading");
             announced = addresses;
-            // The result is logged.
+            // The reload logs its own result.
             drop(handle.reload().await);
         }
     }

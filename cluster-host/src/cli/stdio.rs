@@ -284,7 +284,7 @@ fn handle_messages(inbox: Inbox) -> ParentExit {
             Ok(Message::Watch(watch)) => drop(queries.send(endpoints::Request::Watch(watch))),
             Ok(Message::Next(query)) => drop(queries.send(endpoints::Request::Next(query))),
             Ok(Message::Command { id, arguments }) => {
-                // It can take seconds, during which the other messages have to go on.
+                // A command can take seconds, and must not delay the other messages.
                 let (handle, host, setup) = (runtime.clone(), host.clone(), Arc::clone(&setup));
                 runtime.spawn_blocking(move || {
                     send(&handle.block_on(command::run(host, &setup, id, &arguments)))

@@ -89,7 +89,7 @@ impl<'a> Expander<'a> {
         };
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if !is_name || name.bytes().next().is_none_or(|byte| byte.is_ascii_digit()) {
-            // It isn't quoted, because it may be part of a secret.
+            // The error doesn't quote the reference, because that may be part of a secret.
             return Err(MALFORMED.to_owned());
         }
         match ((self.env)(name), default) {

@@ -91,7 +91,7 @@ impl<'a> FileRules<'a> {
     }
 
     fn resolve(&mut self, key: &str, written: &mut String) {
-        // The option's own check refuses this.
+        // Leave an empty path as it is, so that the option's own check can refuse it.
         if written.is_empty() {
             return;
         }

@@ -28,7 +28,7 @@ fn parse_inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Valu
     };
     let inner = text.strip_prefix('{').map(str::trim_start);
     let parsed = match inner {
-        // Only JSON quotes all of its keys.
+        // A quoted first key suggests JSON rather than TOML, so report the JSON parser's error.
         Some(inner) if inner.starts_with('"') => return Err(format!("invalid JSON: {not_json}")),
         Some(_) => Document::parse(&format!("config = {text}"), env),
         None => Document::parse(text, env),

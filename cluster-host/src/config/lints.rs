@@ -81,7 +81,7 @@ fn warn_about_topology(config: &Config, topology: &TopologyConfig, warnings: &mu
             let help = "use the strategy `authenticated_gossip`, or set `tls` of the connector";
             warnings.add_with_help("strategy", message, help);
         } else if connector.name == "stdio" {
-            // That's the package for Elixir and Erlang. Only its node knows whether it uses TLS.
+            // The package for Elixir and Erlang uses this connector, and only its node knows whether it uses TLS.
             let message = "any machine that can send heartbeats to this node can run code on the Erlang nodes, unless they use TLS";
             let help = "use the strategy `authenticated_gossip`, or set `secret` in `config`";
             warnings.add_with_help("strategy", message, help);

@@ -46,7 +46,7 @@ fn check_values(loaded: &LoadedConfig, errors: &mut Problems) {
                 errors.add(path, error.to_string());
                 continue;
             }
-            // It may only be readable by the daemon, or appear later.
+            // The secret may only be readable by the daemon, or may appear later.
             Err(_) => continue,
         };
         let is_inline = secret.is_inline();

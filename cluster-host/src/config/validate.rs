@@ -109,7 +109,7 @@ fn check_detector(config: &Config, errors: &mut Problems) {
     }
     let path = "failure_detector.disconnect_after";
     if config.topologies.values().any(|it| it.connect.name() == CONNECTOR_DEFAULT) {
-        // It would connect Erlang nodes too early.
+        // The `erlang` connector would connect Erlang nodes again before that's safe.
         let help = "use the package for Elixir and Erlang, or remove this option";
         errors.add_with_help(path, "the connector \"erlang\" does not support it", help);
     } else if !config.topologies.values().any(|it| it.connect.name() == "stdio" && it.is_watched()) {

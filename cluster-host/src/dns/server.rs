@@ -125,7 +125,7 @@ async fn follow(shared: &ServerState) {
     shared.catch_up();
     let mut refresh = interval(REFRESH_INTERVAL);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first tick would be at once.
+    // Skip the first tick, which would come at once.
     refresh.reset();
 
     let mut lookups = JoinSet::new();

@@ -58,7 +58,7 @@ pub(super) async fn update_node(
     let (Some(reason), Some(files)) = (update.hold.clone(), host.holds.clone()) else {
         return host.update_local(id, update).await;
     };
-    // The journal has no say in the hold, but the other changes depend on it.
+    // A hold has its own file, but a drain and attributes are saved in the journal.
     let needs_journal = update.draining.is_some() || !update.attributes.is_empty();
 
     // A client that hangs up must not leave a hold in effect that is never saved.

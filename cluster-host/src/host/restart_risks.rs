@@ -33,7 +33,7 @@ pub(super) struct Findings {
 
 /// Finds changes that a restart would lose.
 pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot: &Snapshot) -> Option<Check> {
-    // The state's health would only show this at the next write.
+    // The state's health would only show a deleted directory at the next write.
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held",

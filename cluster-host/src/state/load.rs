@@ -211,7 +211,7 @@ impl JournalContent {
             self.retention.record(slice::from_ref(&event), &self.snapshot);
         }
 
-        // Nobody can resume across a gap.
+        // A subscriber can't resume across a gap in the revisions, so the events before one are useless.
         if self.events.back().is_some_and(|last| last.revision.checked_add(1) != Some(event.revision)) {
             self.events.clear();
         }

@@ -7,11 +7,12 @@
 //! disconnects the lost node too. So a node that returns after an outage splits the healthy nodes, if one of them still
 //! listens to it. Three rules prevent that:
 //!
-//! 1. The remaining nodes close together, or not at all: see [`vote`].
-//! 2. Traffic does not open a lost connection. The package for Erlang sets `dist_auto_connect` for that.
-//! 3. Two nodes are connected again only when no report can follow: see [`gate`].
+//! - *The vote rule.* The remaining nodes close together, or not at all: see [`vote`].
+//! - *The traffic rule.* Traffic does not open a lost connection. The package for Erlang sets `dist_auto_connect` for
+//!   that.
+//! - *The gate rule.* Two nodes are connected again only when no report can follow: see [`gate`].
 //!
-//! Rules 1 and 3 use a *poll*: a daemon requests a [`ConnectionTest`] from its own node and from other daemons.
+//! The vote and the gate use a *poll*: a daemon requests a [`ConnectionTest`] from its own node and from other daemons.
 //! Each daemon answers with a [`Summary`] of a test that began after the request. The rules follow the connections,
 //! not the members: see [`participants`].
 //!
@@ -197,7 +198,7 @@ impl Guard {
         match *body {
             GuardMessage::Request { poll, is_vote } => {
                 if is_vote {
-                    // Another daemon is leading a vote, so hold ours back until that one is over.
+                    // Another daemon is leading a vote, so defer ours until that one is over.
                     self.vote.postpone(now + poll_time(detector));
                 }
 

@@ -13,8 +13,8 @@ pub trait RoleCheck: fmt::Debug + Send + Sync {
     /// Returns the check's settings. Checks with the same ones keep running when a new state is applied.
     fn identity(&self) -> Identity;
 
-    /// Checks repeatedly until the future is dropped, and sends the first result and each change. `was_active` is whether
-    /// the node has had the role so far. The future shares the failure detector's thread, so it must not block.
+    /// Checks repeatedly until the future is dropped, and sends the first result and each change. `was_active` is
+    /// whether the node has had the role so far. The future shares the failure detector's thread, so it must not block.
     fn run(
         &self,
         role: String,

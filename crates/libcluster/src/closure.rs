@@ -67,7 +67,7 @@ impl Closure {
         match self {
             Self::Lookup { lookup, interval } => tokio::select! {
                 () = lookup.repeat(interval, &*exit.0) => {}
-                // A strategy gets no other request.
+                // The only request that a strategy gets is the one to stop.
                 _stop = requests.recv() => {}
             },
             Self::Connect(connect) => connect.serve(requests, &exit.0).await,
@@ -111,7 +111,7 @@ impl Instance for ClosureInstance {
         let request = match operation {
             Operation::Connect(node) => Request::Connect { id, node: node.clone(), within },
             Operation::Disconnect(node) => Request::Disconnect { id, node: node.clone() },
-            // The connector offers nothing else, so it isn't asked.
+            // The connector only declares these two operations, so the engine submits no other.
             _ => return Err(NotRunning),
         };
         self.0.send(request).map_err(|_ended| NotRunning)

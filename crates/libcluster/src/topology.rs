@@ -258,7 +258,7 @@ impl Topology {
         desired.deadline = self.connect_timeout.unwrap_or(desired.deadline);
         if matches!(connector, ConnectorChoice::Closure(_)) {
             desired.lifetime = ConnectionLifetime::Node;
-            // A future can't end without us noticing.
+            // We always notice when a session's future ends, so there's no need to poll for lost connections.
             desired.list_interval = None;
         }
         Ok(desired)

@@ -21,7 +21,7 @@ pub(crate) const REGISTRY: &str = "registry";
 /// Inputs that the rules depend on, and the members according to the events.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    /// Whether the connector opts out of rule 9's disconnect.
+    /// Whether the connector opts out of the dead-member rule's disconnect.
     keeps_unreachable: bool,
     snapshot: Snapshot,
     /// Time of the last heartbeat of each node in each topology.
@@ -183,23 +183,23 @@ impl Rules {
                 && node.to_pairs().contains_key(".unauthenticated");
             assert!(
                 is_earlier || is_protected || !is_in(topology, member),
-                "rule 1: {node:?} has left, and is still a member"
+                "leave rule: {node:?} has left, and is still a member"
             );
         }
         for (topology, name) in &reported {
             let is_local = self.member(name).is_some_and(|member| member.is_local());
-            assert!(is_local || is_in(topology, self.member(name)), "rule 8: {topology} refused {name}");
+            assert!(is_local || is_in(topology, self.member(name)), "return rule: {topology} refused {name}");
         }
-        // A missing node's time only runs while lists arrive (rule 3).
+        // A missing node's time only runs while lists arrive (the failed-source rule).
         if let Some(since) = self.answering_since {
             for (name, missing) in &self.missing {
                 let is_late = now > missing.removed_at(self.resumed_at.max(since)) + Duration::from_millis(1);
-                assert!(!is_late, "rule 2: {name} is missing, and was not removed in time");
+                assert!(!is_late, "prune rule: {name} is missing, and was not removed in time");
             }
         }
         for (name, since) in &self.unreachable {
             let is_late = now > self.resumed_at.max(*since) + Duration::from_secs(1);
-            assert!(!is_late, "rule 9: {name} is unreachable, and was not disconnected in time");
+            assert!(!is_late, "dead-member rule: {name} is unreachable, and was not disconnected in time");
         }
     }
 
@@ -214,29 +214,32 @@ impl Rules {
 
     /// Checks that the events lead to these members.
     pub(crate) fn check_members(&self, actual: &Snapshot) {
-        assert_eq!(self.snapshot.members, actual.members, "rule 7: the events do not lead to the members");
+        assert_eq!(
+            self.snapshot.members, actual.members,
+            "event rule: the events do not lead to the members"
+        );
     }
 
     fn check_event(&self, event: &Event) {
-        assert_eq!(event.revision, self.snapshot.revision + 1, "rule 7: events are out of order");
+        assert_eq!(event.revision, self.snapshot.revision + 1, "event rule: events are out of order");
         let Some(name) = &event.node else { return };
         let was_up = self.member(name).is_some_and(Member::is_up);
         let is_up = event.member.as_deref().is_some_and(Member::is_up);
-        assert_eq!(event.kind == EventKind::NodeUp, !was_up && is_up, "rule 7: {event:?}");
-        assert_eq!(event.kind == EventKind::NodeDown, was_up && !is_up, "rule 7: {event:?}");
+        assert_eq!(event.kind == EventKind::NodeUp, !was_up && is_up, "event rule: {event:?}");
+        assert_eq!(event.kind == EventKind::NodeDown, was_up && !is_up, "event rule: {event:?}");
     }
 
-    /// Checks that a rule allows the change of a member. No rule allows a change because a source fails (rule
-    /// 3).
+    /// Checks that a rule allows the change of a member. No rule allows a change because a source fails: that's the
+    /// failed-source rule.
     fn check_change(&mut self, before: &Member, now: Instant) {
         let (name, after) = (&before.name, self.member(&before.name));
         let answer = self.answers.get(name);
         let has_left = self.departures.contains_key(name)
             || answer.map_or(before.evidence.readiness == Readiness::Left, |(node, _)| node.has_left());
         if let Some(after) = after.filter(|member| !member.is_local()) {
-            assert!(!after.topologies.is_empty(), "rule 6: no topology reports {name}");
+            assert!(!after.topologies.is_empty(), "last-topology rule: no topology reports {name}");
             let is_connected = matches!(connection(after), ConnectionState::None | ConnectionState::Up);
-            assert!(is_connected || !after.is_up(), "rule 4: {after:?}");
+            assert!(is_connected || !after.is_up(), "up rule: {after:?}");
         }
         for topology in
             [GOSSIP, REGISTRY].into_iter().filter(|it| is_in(it, Some(before)) && !is_in(it, after))
@@ -256,7 +259,7 @@ impl Rules {
                     || is_hearsay
                     || self.step.has_exclusion
                     || (is_dead && silence >= Duration::from_hours(1)),
-                "rule 5: {name} was removed from {topology} after {silence:?}"
+                "silence rule: {name} was removed from {topology} after {silence:?}"
             );
         }
         if is_in(LIST, Some(before)) && !is_in(LIST, after) {
@@ -269,7 +272,7 @@ impl Rules {
             let was_leaving = before.topologies.iter().any(|report| report.readiness == Readiness::Leaving);
             let is_due = missing.is_some_and(|missing| {
                 let is_first_answer = missing.since == now;
-                // Even while the source fails, a node that its last list lacked goes after an hour down (rule 3).
+                // The failed-source rule still removes a node that the last list lacked, after an hour down.
                 let is_dead = answer.is_none_or(|(_, answers)| !answers);
                 has_left
                     || may_be_down
@@ -277,7 +280,7 @@ impl Rules {
                     || (was_leaving && is_first_answer)
                     || (self.answering_since.is_some() && now >= missing.removed_at(self.started_at))
             });
-            assert!(is_due, "rule 2: {name} was removed too early");
+            assert!(is_due, "prune rule: {name} was removed too early");
         }
     }
 
@@ -287,7 +290,7 @@ impl Rules {
 }
 
 impl Missing {
-    /// Returns when rule 2 removes the node, if no time before `begin` counts.
+    /// Returns when the prune rule removes the node, if no time before `begin` counts.
     fn removed_at(&self, begin: Instant) -> Instant {
         let while_empty = self.since.max(begin) + Duration::from_mins(5);
         self.others_since

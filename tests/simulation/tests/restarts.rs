@@ -29,7 +29,8 @@ fn is_everywhere(cluster: &Cluster, host: usize, state: Option<MemberState>) -> 
     (0..NODES).filter(|at| *at != host).all(|at| cluster.state(at, host) == state)
 }
 
-/// Checks that all others soon know that a node has left. It stays a member while a registry lists it (rule 1).
+/// Checks that all others soon know that a node has left. By the leave rule, it stays a member while a
+/// registry lists it.
 fn expect_departure(cluster: &mut Cluster, host: usize) {
     let name: NodeName = format!("n{host}@h").parse().unwrap();
     let knows = |cluster: &Cluster, at| {

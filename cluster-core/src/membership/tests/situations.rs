@@ -665,7 +665,7 @@ fn a_topology_is_renamed() {
 }
 
 /// The other name's members still come and go. A node that was gone before a restart or a new source could belong to
-/// either name, so rule 3 keeps it.
+/// either name, so the failed-source rule keeps it.
 #[test]
 fn one_of_two_dns_names_never_answers_again() {
     let mut cluster = Scenario::new(NONE);

@@ -66,7 +66,7 @@ impl DaemonArgs {
     /// Returns the config file to use if the command line names none.
     fn default_config(&self, machine: &Machine) -> Option<PathBuf> {
         let file = if self.directory.is_given() {
-            // A daemon's pins are about its own directories.
+            // Don't use a daemon's config file, whose pins refer to the plugins in that daemon's directories.
             LOCAL_FILE.into()
         } else if let Some(daemon) = machine.selected_with_file(None) {
             return daemon.trusted_config().map(Path::to_owned);
@@ -101,13 +101,13 @@ pub(in crate::cli) fn scan(
         registry = directory::filter_shared_directory(registry, file);
     }
 
-    // Root's rights are exactly what a daemon with a user of its own must not get.
+    // If root loaded a plugin that the daemon's user can change, that user would gain root's rights.
     if let Some(user) = machine.user_instead_of_root(config) {
         let help = format!("run it as the daemon's user: {}", user.current_command());
         return Ok(filter_unprotected(registry, directories, user.root_group, help));
     }
 
-    // That daemon can claim any directory as its own.
+    // A daemon whose user we don't trust can name any directory as its plugin directory.
     if let Some(daemon) = daemon.filter(|daemon| !daemon.user.is_trusted()) {
         let help = format!("run it as the daemon's user: {}", daemon.user.current_command());
         return Ok(filter_unprotected(

@@ -247,7 +247,8 @@ impl Probing {
                     probe.handle_opinion(result);
                 }
             } else if news.is_some() && context.peers.unwatched().contains(&target) {
-                // This answers the question of `ask_opinion`.
+                // We had only asked for the witness's opinion, with `ask_opinion`, and it knows of a death that we
+                // missed.
                 missed.push(target);
             }
         }
@@ -261,7 +262,8 @@ impl Probing {
             return;
         };
 
-        // A running probe keeps the evidence that it has gathered. A test of the machine has none to keep.
+        // Add the alert to a running probe, which keeps the evidence that it has gathered. A probe that only tests the
+        // peer's machine has none, so a new probe replaces it.
         if let Some(probe) = self.probes.get_mut(&target).filter(|probe| probe.purpose != Purpose::Machine) {
             return probe.handle_alert(sender, result);
         }
@@ -438,7 +440,7 @@ impl Probing {
             return true;
         }
 
-        // Our other suspects may be frozen too, so we can leave nothing to them.
+        // Our other suspects may be frozen too, so we can't rely on them to probe this peer.
         let is_suspect = |other: &NodeId| self.get(*other).is_some_and(Probe::is_suspicious);
         let others = Vec::from_iter(around(peers.ring(), id).filter(|other| !is_suspect(other)));
 

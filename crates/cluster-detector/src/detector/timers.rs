@@ -38,7 +38,8 @@ impl Detector {
             return QueuedDatagrams::Discard;
         }
 
-        // Only a probe has a reason to wait for the queued datagrams.
+        // A probe's ack may be among the queued datagrams, so the deadlines wait for those, but only while a probe
+        // runs.
         let has_waited_enough = backlog.add(datagrams);
         if has_waited_enough || self.probing.is_idle() || self.has_left() {
             self.handle_deadlines(now);

@@ -67,7 +67,7 @@ impl Detector {
         } else if let Some(departure) = departure.filter(|it| peer.accepts_departure(*it)) {
             self.leaving.depart(&mut self.context, id, departure, now);
             result.incarnation = result.incarnation.max(departure.incarnation);
-            // Whoever needs our alert has missed the goodbye too.
+            // Whoever needs our alert has missed the goodbye too, so pass on the departure as well.
             if is_news {
                 self.news.departures.add((id, departure));
             }

@@ -1,11 +1,11 @@
-//! Decides when a node may be connected again. This is rule 3 of the [guard](super).
+//! Decides when a node may be connected again. This is the [guard](super)'s gate rule.
 //!
 //! After an outage, a node may still hold a connection that the other end has closed. When it finds out, it reports the
 //! loss to its peers, and their `global` disconnects the lost node too. If it has rejoined the cluster by then, that
 //! splits healthy nodes.
 //!
 //! We call a connection *stale* if it is silent although the daemon at its other end answers, since that end may have
-//! closed it. The gate holds back each connection attempt, or *dial*, until neither of the two nodes, and none of their
+//! closed it. The gate defers each connection attempt, or *dial*, until neither of the two nodes, and none of their
 //! peers, has a stale connection.
 
 use std::{

@@ -1,8 +1,8 @@
 //! The vote on closing the connections to unreachable nodes.
 //!
 //! When an Erlang node closes a connection, it reports the loss to its peers, and such reports can split healthy nodes.
-//! So the survivors must close together or not at all, which is rule 1 of the [guard](super). One daemon, the *leader*,
-//! polls the others. Each answers with its group, and if all groups match, the leader orders them to close.
+//! So the survivors must close together or not at all, which is the [guard](super)'s vote rule. One daemon, the
+//! *leader*, polls the others. Each answers with its group, and if all groups match, the leader orders them to close.
 //!
 //! A node's *group* is the node itself plus the visible nodes that it would stay connected to. If every node in a group
 //! has that same group, then after the closing no connection leads out of it, and so no report of a loss can get in. A
@@ -331,7 +331,7 @@ fn objection(detector: &Detector, roster: &Roster, name: &NodeName, test: &Conne
     } else if peer.is_some_and(Peer::has_ended) {
         Some("its daemon had ended before, so the node could connect again without waiting".into())
     } else if !peer.is_some_and(|peer| roster.may_be_guarded(peer)) {
-        // Such a node would connect again without waiting.
+        // A node without a guard would connect again without waiting for the gate.
         Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
     } else if roster.is_reconnected(name) {
         Some("the node has just connected, and may run without `disconnect_after`".into())

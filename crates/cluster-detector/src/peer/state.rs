@@ -23,7 +23,7 @@ pub(crate) enum State {
     Dead(Death),
 }
 
-/// Evidence that can change a state.
+/// Something that has happened, and can change a state.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum PeerInput {
     /// A fresh ack has arrived. Other descriptions only count for a peer that is alive already, so they change nothing.
@@ -89,7 +89,7 @@ pub(crate) enum Halt {
 }
 
 impl State {
-    /// Makes the transition that the evidence calls for, if there is one.
+    /// Makes the transition that the input calls for, if there is one.
     pub(super) fn apply(&mut self, input: PeerInput) {
         *self = match (std::mem::replace(self, Self::Unanswered), input) {
             (Self::New(_) | Self::Unanswered | Self::Dead(_), PeerInput::Ack) => {
@@ -133,7 +133,7 @@ impl State {
 }
 
 impl PeerInput {
-    /// Returns the evidence that a verdict amounts to. One that isn't a death is [`Liveness::Unanswered`].
+    /// Returns the input that a verdict amounts to. One that isn't a death is [`Liveness::Unanswered`].
     pub(super) fn of_verdict(liveness: Liveness, now: Instant) -> Self {
         match liveness {
             Liveness::Unreachable => Self::Death(DeathCause::Unreachable { daemon: None }, now),

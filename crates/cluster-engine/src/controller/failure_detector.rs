@@ -255,7 +255,7 @@ impl FailureDetector {
         self.guard.is_some() && self.protocol.detector().is_some()
     }
 
-    /// Holds a dial back until the guard has ruled on it. It then appears in [`Self::take_dials`].
+    /// Defers a dial until the guard has ruled on it. It then appears in [`Self::take_dials`].
     pub(super) fn defer_dial(&mut self, effect: Effect, is_new: bool, now: Instant) {
         if let Some(guard) = &mut self.guard {
             guard.defer(&mut self.protocol, effect, is_new, now);
@@ -422,7 +422,7 @@ impl FailureDetector {
             {
                 self.address_tests.handle_answer(name, address);
             }
-            // Secrets belong to daemons.
+            // A service has no secrets of its own, so only the verdict on its daemon's node says anything about them.
             if name != daemon {
                 continue;
             }

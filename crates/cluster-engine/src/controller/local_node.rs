@@ -294,7 +294,8 @@ impl LocalNodeTracker {
         next.refresh();
 
         // A configured node may already exceed a limit: its roles come on top of its attributes, and its size doesn't
-        // matter if nothing sends it in a datagram. It just can't grow. A hold's reason gives way.
+        // matter if nothing sends it in a datagram. It just can't grow. A hold's reason isn't counted, because it's
+        // shortened to fit.
         let bytes = next.bytes_with_reason(None);
         let bytes_max = DESCRIPTION_BYTES_MAX.max(self.bytes_with_reason(None));
         let count = next.local.attributes.len();
@@ -368,7 +369,8 @@ impl LocalNodeTracker {
 
     /// Sets the node's configured addresses and attributes.
     pub(super) fn set_attributes(&mut self, configured: &LocalNode) {
-        // Only a start gets here without room. Refusing it would leave no API to remove anything with.
+        // The attributes can only be too large here while the daemon starts. If it refused to start, there would be no
+        // API to remove them with, so we drop those that were set at run time.
         let keys = self.configure(configured);
         if !keys.is_empty() {
             warn!(

@@ -27,11 +27,12 @@ impl InstanceEvent {
     /// Returns what this event shows about the plugin that sent it.
     pub(crate) fn sign(&self, sender: &InstanceId) -> Option<Sign> {
         match (sender, self) {
-            // A strategy may exit because its source is down, but a connector has no such excuse.
+            // A strategy may exit merely because its source is down. A connector has no source, so any exit is a
+            // breakdown.
             (_, Self::Exited(ExitReason::BrokeDown(_))) | (InstanceId::Connector(_), Self::Exited(_)) => {
                 Some(Sign::Breakdown)
             }
-            // A plugin that will never work can say that it's starting, too.
+            // `Starting` proves nothing, because a plugin that will never work reports that too.
             (InstanceId::Strategy(_), Self::Status(status)) if status.health != Health::Starting => {
                 Some(Sign::Activity)
             }

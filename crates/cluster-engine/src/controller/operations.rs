@@ -51,7 +51,7 @@ impl Controller {
                     snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
                 return detector.defer_dial(effect, is_new, now.instant);
             }
-            // The dial may still be held here, or may have reached the connector, so cancel it in both
+            // The dial may still be deferred here, or may have reached the connector, so cancel it in both
             // places.
             (Some(detector), Effect::Cancel { .. }) => {
                 detector.cancel_dials(|deferred| identity(deferred) == identity(&effect));

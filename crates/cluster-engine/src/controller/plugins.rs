@@ -143,7 +143,7 @@ impl Controller {
                 let InstanceStatus { health, reason, is_failing, .. } = status;
                 self.membership.set_failing(topology, is_failing, now);
                 self.ctx.status.record_health(topology, health, reason.as_ref());
-                // The reason still shows, as a note.
+                // An optional strategy doesn't degrade its topology, but its reason still shows as a note.
                 let is_harmless = health == Health::Degraded && self.active.is_strategy_optional(topology);
                 self.membership.set_health(
                     topology,
@@ -170,7 +170,7 @@ impl Controller {
                 if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
                     (&mut self.detector, &input)
                 {
-                    // The node has connected, so cancel any dial that `disconnect_after` is holding back.
+                    // The node has connected, so cancel any dial that `disconnect_after` has deferred.
                     detector.protocol.end_wait(node);
                 }
                 self.membership.handle_connector(*connector, input, now);

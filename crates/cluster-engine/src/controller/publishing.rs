@@ -95,7 +95,7 @@ impl Controller {
             return;
         };
 
-        // The grace period is for the whole daemon, so one service that outlives it earns it for all.
+        // Other daemons give the grace period to a daemon as a whole, so ask for it if any service outlives this one.
         description.outlives_daemon |= services.values().any(LocalNodeTracker::outlives_daemon);
         detector.protocol.set_local(description, now.instant);
         if std::mem::take(&mut self.announcement.has_new_services) {

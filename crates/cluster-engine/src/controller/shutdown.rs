@@ -147,7 +147,7 @@ impl Controller {
 
     fn stop_strategies(&mut self, reason: StopReason, now: Now) {
         if reason == StopReason::Leave {
-            // That only matters if the next daemon could resume the node's incarnation.
+            // Marking the node as having left only matters if the next daemon could resume its incarnation.
             if self.ctx.local_node.outlives_daemon() || !self.ctx.services.is_empty() {
                 self.ctx.local_node.leave();
             }

@@ -87,7 +87,7 @@ impl Connect {
         while let Some(request) = requests.recv().await {
             match request {
                 Request::Connect { id, node, within } => {
-                    // Nobody asks us to close a session that has ended by itself, so this is where those go.
+                    // Nobody asks us to close a session that has ended by itself, so remove those here.
                     sessions.retain(|_, session| session.task.try_join_next().is_none());
                     end(sessions.remove(node.name())).await;
 

@@ -26,7 +26,7 @@
 //! |---|---|---|
 //! | 0 and 1 | a plain ping, and in round 1 the port test | every prober |
 //! | 10 | a checkpoint: pings by UDP, by TCP and through witnesses | every prober |
-//! | 6, 14, 18, 22, 26 and 30 | a plain ping | those that don't [hold back](Situation::defers) |
+//! | 6, 14, 18, 22, 26 and 30 | a plain ping | those that don't [defer](Situation::defers) |
 //! | 24, 38, 52 … | a checkpoint | the same |
 //! | 17, 33, 49 … | only a port test | every prober |
 //!

@@ -238,7 +238,8 @@ impl AddressTests {
         paths.progress = TestProgress::Tested;
         let mut tested = match outcome {
             AddressOutcome::Tested(tested) => tested,
-            // That's worth a warning. But it may be only our path that is broken, so the member stays an endpoint.
+            // If no address answers, that's worth a warning. But it may be only our path that is broken, so the member
+            // stays an endpoint.
             AddressOutcome::Silence => {
                 paths.are_all_silent = paths.are_endpoints && is_relayed;
                 return None;

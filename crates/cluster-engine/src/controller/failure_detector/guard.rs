@@ -1,7 +1,7 @@
 //! Drives the [`Guard`](cluster_detector::Guard), which implements `disconnect_after`.
 //!
 //! Erlang keeps its connections to a dead machine open for about a minute. The guard closes them sooner, once
-//! the remaining nodes agree, and holds back each *dial* (connection attempt) until it's safe. See
+//! the remaining nodes agree, and defers each *dial* (connection attempt) until it's safe. See
 //! `docs/guides/dead-machines.md`.
 //!
 //! The Erlang node that started the daemon, its *parent process*, owns the connections. So it tests and
@@ -38,7 +38,7 @@ pub(super) struct GuardedDials {
 }
 
 impl GuardedDials {
-    /// Holds a dial back until the guard has ruled on it. It then appears in `decided`.
+    /// Defers a dial until the guard has ruled on it. It then appears in `decided`.
     pub(super) fn defer(&mut self, protocol: &mut Protocol, effect: Effect, is_new: bool, now: Instant) {
         if let Effect::Connect { node, deadline, .. } = &effect {
             protocol.request_dial(node.name(), is_new, now + deadline.mul_f64(WAIT_SHARE));

@@ -63,7 +63,8 @@ impl SeedLists {
 
         // The membership still gets a report, but one that neither adds nor removes anyone.
         match std::mem::replace(report, Report::Reset(View::partial([]))) {
-            // This only announces a part of the source. With heartbeats, it's all the answer that there will be.
+            // An empty partial list only says that a part of the source exists, so it changes no seed. A source with
+            // heartbeats never sends any other list.
             Report::Reset(View { completeness: Completeness::Partial, ttl: None, nodes, .. })
                 if nodes.is_empty() => {}
             Report::Reset(view) => {
