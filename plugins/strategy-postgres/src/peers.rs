@@ -51,12 +51,12 @@ struct Peer {
     is_interrupted: bool,
     /// The last two gaps between heartbeats. One isn't enough, because a restart cuts it short.
     gaps: [Option<Duration>; 2],
-    standing: Standing,
+    authority: Authority,
 }
 
 /// Whether a node's heartbeats count, or its entry in the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum Authority {
     /// The heartbeats count, until a list has an entry for the node.
     Heard,
     /// The entry is later than the last heartbeat, so its end is the node's end. Lasts until the next heartbeat.
@@ -97,7 +97,7 @@ impl Peers {
         let has_room = self.peers.len() < PEERS_MAX;
         if has_room {
             let peer =
-                Peer { heard_at: now, is_interrupted: false, gaps: [None; 2], standing: Standing::Heard };
+                Peer { heard_at: now, is_interrupted: false, gaps: [None; 2], authority: Authority::Heard };
             self.peers.insert(name, peer);
         }
         has_room
@@ -117,7 +117,7 @@ impl Peers {
             if let Some(entry) = entry(name) {
                 peer.handle_entry(entry);
             }
-            if peer.standing != Standing::Superseded && !peer.is_silent(now) {
+            if peer.authority != Authority::Superseded && !peer.is_silent(now) {
                 living.push(name.clone());
             }
         }
@@ -132,21 +132,21 @@ impl Peer {
         }
         self.heard_at = now;
         self.is_interrupted = false;
-        if self.standing == Standing::Superseded {
-            self.standing = Standing::Heard;
+        if self.authority == Authority::Superseded {
+            self.authority = Authority::Heard;
         }
     }
 
     fn handle_entry(&mut self, entry: TableEntry) {
-        match (entry, self.standing) {
-            (TableEntry::Left { read_at }, Standing::Heard) if read_at < self.heard_at => {
-                self.standing = Standing::Returned;
+        match (entry, self.authority) {
+            (TableEntry::Left { read_at }, Authority::Heard) if read_at < self.heard_at => {
+                self.authority = Authority::Returned;
                 // They were those of the process that has left.
                 self.gaps = [None; 2];
             }
             // A new connection reads the old entry again.
-            (TableEntry::Left { .. }, Standing::Returned) => {}
-            (TableEntry::Left { .. } | TableEntry::Living, _) => self.standing = Standing::Superseded,
+            (TableEntry::Left { .. }, Authority::Returned) => {}
+            (TableEntry::Left { .. } | TableEntry::Living, _) => self.authority = Authority::Superseded,
         }
     }
 
