@@ -6,21 +6,17 @@ use std::collections::BTreeMap;
 use anyhow::{anyhow, bail};
 use axum::http::response::Parts;
 use cluster_sdk::Secret;
-use futures_util::{
-    FutureExt as _,
-    future::{BoxFuture, Fuse, FusedFuture as _},
-};
 use hyper::{
     HeaderMap, Request, StatusCode,
-    client::conn::http1::{self, SendRequest},
+    client::conn::http1,
     header::{self, HeaderName, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, task::spawn_blocking};
+use tokio::{io::AsyncReadExt as _, net::TcpStream, task::spawn_blocking};
 use tracing::warn;
 use url::{Position, Url};
 
-use crate::{config::CheckConfig, net::TlsClient};
+use crate::{config::CheckConfig, net::{BoxedStream, TlsClient}};
 
 /// How much of a response is read, and how many redirects are followed. Kubernetes probes have the same
 /// limits.
@@ -46,11 +42,9 @@ pub(super) enum Question {
     Role,
 }
 
-/// An idle connection to the application. Dropping it closes it.
-pub(super) struct IdleConnection {
-    _sender: SendRequest<String>,
-    driver: Fuse<BoxFuture<'static, ()>>,
-}
+/// An idle connection to the application. Dropping it closes it. It's only the socket, because hyper's buffers would take
+/// 24 KiB for each service.
+pub(super) struct IdleConnection(BoxedStream);
 
 /// The application answered, but with a status that fails the check.
 #[derive(Debug, thiserror::Error)]
@@ -136,8 +130,7 @@ impl HttpCheck {
             None => Box::new(stream),
         };
 
-        let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await?;
-        let mut driver = driver.map(drop).boxed().fuse();
+        let (mut sender, mut driver) = http1::handshake(TokioIo::new(socket)).await?;
         let mut request =
             Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
         let is_closing = headers.contains_key(header::CONNECTION);
@@ -154,7 +147,7 @@ impl HttpCheck {
         // hyper only makes progress while its driver is polled. If the driver finishes first, the exchange
         // still has the result.
         let drive = async {
-            (&mut driver).await;
+            drop((&mut driver).await);
             std::future::pending().await
         };
         let (head, is_open) = tokio::select! {
@@ -162,7 +155,7 @@ impl HttpCheck {
             never = drive => never,
         };
 
-        let connection = is_open.then(|| IdleConnection { _sender: sender, driver });
+        let connection = is_open.then(|| IdleConnection(driver.into_parts().io.into_inner()));
         Ok((head, connection))
     }
 
@@ -173,7 +166,7 @@ impl HttpCheck {
         {
             warn!(
                 to = target.origin().ascii_serialization(),
-                help = "set `http` in [node.check] to a URL that answers without a redirect",
+                help = "set `check.http` to a URL that answers without a redirect",
                 "check passes without following a redirect to another scheme, host or port"
             );
         }
@@ -183,8 +176,7 @@ impl HttpCheck {
 impl IdleConnection {
     /// Waits until the server closes the connection. Cancel safe.
     pub(super) async fn closed(&mut self) {
-        if !self.driver.is_terminated() {
-            (&mut self.driver).await;
-        }
+        // A server has nothing more to send, except perhaps a 408 just before it closes.
+        drop(self.0.read(&mut [0]).await);
     }
 }

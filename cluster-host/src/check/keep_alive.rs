@@ -8,7 +8,7 @@
 //!
 //! A pidfd would show a crash too, but it needs the application's process namespace, which a sidecar doesn't have.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, error::Elapsed, sleep, timeout};
@@ -64,7 +64,8 @@ impl KeepAlive {
             KeepAliveState::Untested(from) => from <= Instant::now(),
             KeepAliveState::Harmless => true,
         };
-        let mut request = pin!(self.http.get(keeps));
+        // On the heap, the request's state takes no memory between checks.
+        let mut request = Box::pin(self.http.get(keeps));
         let mut started = Instant::now();
 
         // The trial: does the server answer promptly while the previous connection is still open?
