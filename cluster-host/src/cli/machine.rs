@@ -50,16 +50,15 @@ pub(super) struct LocalDaemon {
 pub(super) enum Selection {
     /// The daemon with this name, or the unnamed one, and its own node.
     Daemon(Option<Instance>),
-    /// One of the unnamed daemon's services.
-    Service(Instance),
+    /// A service of such a daemon.
+    Service { daemon: Option<Instance>, service: Instance },
 }
 
 impl Selection {
     /// Returns the name of the selected daemon's socket.
     pub(super) fn daemon(&self) -> Option<&Instance> {
         match self {
-            Self::Daemon(instance) => instance.as_ref(),
-            Self::Service(_) => None,
+            Self::Daemon(daemon) | Self::Service { daemon, .. } => daemon.as_ref(),
         }
     }
 }
@@ -195,14 +194,14 @@ impl ApiArgs {
         let Self { address, instance, token_file, ca, cert, key } = self.clone();
         let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
         let selection = if address.is_some() {
-            instance.map_or(Selection::Daemon(None), Selection::Service)
+            instance.map_or(Selection::Daemon(None), |service| Selection::Service { daemon: None, service })
         } else {
             resolve(instance.as_ref()).await
         };
 
         let client = files.client(address.or(fallback), selection.daemon())?;
         Ok(match selection {
-            Selection::Service(service) => client.with_instance(service),
+            Selection::Service { service, .. } => client.with_instance(service),
             Selection::Daemon(_) => client,
         })
     }
@@ -274,8 +273,13 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
     if unnamed.selector() == Some(name.to_string()) {
         return Selection::Daemon(None);
     }
-    let is_service = unnamed.client.with_instance(name.clone()).holds().await.is_ok();
-    if is_service { Selection::Service(name.clone()) } else { named }
+    // The unnamed daemon is the first.
+    for daemon in Instance::all() {
+        if Client::local(daemon.as_ref()).with_instance(name.clone()).holds().await.is_ok() {
+            return Selection::Service { daemon, service: name.clone() };
+        }
+    }
+    named
 }
 
 /// Fails if any daemon has returned an error. Each different one is shown once, and the last decides the exit code.
@@ -295,8 +299,8 @@ pub(super) async fn choices() -> Option<String> {
     let mut names = Vec::new();
     for daemon in with_sockets().await.iter().filter(|it| it.node.is_ok()) {
         names.extend(daemon.selector().filter(|name| name != DAEMON_SERVICE));
-        if let (None, Ok(unnamed)) = (&daemon.instance, daemon.client.daemon().await) {
-            names.extend(unnamed.instances.into_keys());
+        if let Ok(running) = daemon.client.daemon().await {
+            names.extend(running.instances.into_keys());
         }
     }
     let names = joined(names, ", ");
