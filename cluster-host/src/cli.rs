@@ -140,7 +140,7 @@ struct RunArgs {
     /// Address of the API, instead of the default socket; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     listen: Vec<ListenAddress>,
-    /// Name of this daemon, if the machine has several. It gets its own default socket, and runs [services.NAME] if the file has such tables
+    /// Name of this daemon, if the machine has several. It gets its own default socket
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
     /// Group whose members may use the socket, which also lets them drain the node and hold the machine

@@ -16,7 +16,10 @@ use tokio::{io::AsyncReadExt as _, net::TcpStream, task::spawn_blocking};
 use tracing::warn;
 use url::{Position, Url};
 
-use crate::{config::CheckConfig, net::{BoxedStream, TlsClient}};
+use crate::{
+    config::CheckConfig,
+    net::{BoxedStream, TlsClient},
+};
 
 /// How much of a response is read, and how many redirects are followed. Kubernetes probes have the same
 /// limits.

@@ -107,5 +107,5 @@ umount --lazy .local
 kill $daemon && wait $daemon
 sed -i '/^node/d' cluster.toml
 cluster-host run --config cluster.toml 2> watcher.log &
-await 'select one of: api' cluster-host drain
+await 'can select: api' cluster-host drain
 exits 2 cluster-host attributes tags=canary

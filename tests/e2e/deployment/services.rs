@@ -7,6 +7,7 @@ use std::{
 };
 
 use hickory_proto::rr::RecordType;
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{free_port, write_file};
@@ -116,6 +117,21 @@ fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
     assert!(run(&host, "status", 1).contains("typo.toml"));
     host.wait_up(&["api@127.0.0.1", DAEMON, SECOND, WEB]);
     assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+}
+
+#[test]
+fn a_link_to_a_directory_that_has_gone_removes_no_service() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    let directory = drop_in_directory(&host);
+    std::os::unix::fs::symlink("gone", directory.with_extension("link")).unwrap();
+    host.signal(Signal::STOP);
+    fs::remove_dir_all(&directory).unwrap();
+    fs::rename(directory.with_extension("link"), &directory).unwrap();
+    host.signal(Signal::CONT);
+
+    assert!(run(&host, "reload", 1).contains("cannot read the directory"));
+    host.wait_up(&[DAEMON, SECOND, WEB]);
 }
 
 #[test]

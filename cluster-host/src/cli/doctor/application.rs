@@ -36,7 +36,7 @@ pub(super) async fn check(address: &str, remote: Option<&String>) -> Option<Chec
         )
     } else {
         let details = format!("cannot connect to {address}: {error}");
-        Check::warn(NAME, details, "start the application, or correct the port in [node]")
+        Check::warn(NAME, details, "start the application, or correct its `port`")
     })
 }
 

@@ -10,7 +10,7 @@ use crate::io::permissions::has_trusted_owner;
 /// Why a directory's files aren't used.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DirectoryError {
-    #[error("cannot read the directory: {0}; let the daemon's user read it")]
+    #[error("cannot read the directory: {0}; check that it exists, and that the daemon's user can read it")]
     Unreadable(#[from] io::Error),
     /// A service's check runs commands, so this is the rule for `plugins` too.
     #[error(
@@ -30,7 +30,11 @@ pub(crate) fn services_directory(config: &Path) -> PathBuf {
 pub(super) fn list(config: &Path) -> Result<Vec<(String, PathBuf)>, DirectoryError> {
     let directory = services_directory(config);
     let entries = match fs::read_dir(&directory) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+        // A link that leads nowhere may be in the middle of a deploy, and must not remove the services.
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+                && !directory.is_symlink() =>
+        {
             return Ok(Vec::new());
         }
         entries => entries?,

@@ -101,7 +101,7 @@ impl<'a> ServiceParser<'a> {
         if config.failure_detector.is_none() {
             return errors.add_with_help("node", "a service needs the failure detector", "set `secret`");
         }
-        if [Some(name), node.service.as_deref()]
+        if [Some(name), node.service.as_deref(), Some(node.name.basename())]
             .into_iter()
             .flatten()
             .any(|it| it.eq_ignore_ascii_case(DAEMON_SERVICE))
