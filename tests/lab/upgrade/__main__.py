@@ -6,6 +6,7 @@ line of the old version follows the events of each daemon, and that of the other
 
 import argparse
 import json
+import re
 import signal
 import socket
 import statistics
@@ -285,8 +286,7 @@ class Maintenance(Seeds):
 
     def exercise(self):
         self.form()
-        # `hold --instance` only finds a daemon at its default socket.
-        request(self.api(1), "/v1/node", {"hold": "backup"}, "PATCH", seconds=None)
+        self.hold_instance()
         self.command(2, "drain")
         self.command(3, "attributes", "tags=canary")
         self.command(4, "hold", "--reason", "disk")
@@ -296,9 +296,30 @@ class Maintenance(Seeds):
         with repeating(lambda: self.check_dns([self.PRIMARY], others), REQUEST_SECONDS):
             for version in ("new", "old", "new"):
                 for machine in (1, 3, WATCHER, 2, 4):
-                    self.restart(machine, version, self.wait_expected)
+                    if (machine, version) == (1, "old") and self.rollback_loses_holds():
+                        self.roll_back_held()
+                    else:
+                        self.restart(machine, version, self.wait_expected)
                     self.check_dns([self.PRIMARY], others, self.PRIMARY_QUERY)
         return "both holds, a drain, a role and an attribute have lasted through 15 restarts"
+
+    def hold_instance(self) -> None:
+        # `hold --instance` only finds a daemon at its default socket.
+        request(self.api(1), "/v1/node", {"hold": "backup"}, "PATCH", seconds=None)
+
+    def rollback_loses_holds(self) -> bool:
+        """Release 0.3 renames the files of the instances' holds, and older releases don't know the new names."""
+        printed = (subprocess.check_output([self.versions / it / "cluster-host", "--version"]) for it in ("old", "new"))
+        old, new = (tuple(map(int, re.search(rb"(\d+)\.(\d+)", it).groups())) for it in printed)
+        return old < (0, 3) <= new
+
+    def roll_back_held(self) -> None:
+        """Follows the changelog: the machine's hold covers the instance until that is held again."""
+        self.command(1, "hold", "--reason", "backup")
+        self.restart(1, "old", self.wait_expected)
+        self.hold_instance()
+        self.command(1, "hold", "--cancel")
+        self.wait_expected()
 
     def node(self, machine):
         role = json.dumps(["true" if machine == self.PRIMARY else "false"])
