@@ -174,7 +174,7 @@ PROGRAMS = {"etcd": Etcd, "nats": Nats}
 
 
 class Site(Cluster):
-    """The machines of one scenario. Each one's unnamed daemon is a watcher, and serves as its resolver."""
+    """The machines of one scenario. Each one's daemon also serves as its resolver."""
 
     wait_seconds_max = 300
     poll_seconds = 1
@@ -186,7 +186,7 @@ class Site(Cluster):
         self.host_names = {machine: f"s{machine + 1}" for machine in self.network.nodes}
         # What a machine has in the unit's EnvironmentFile.
         self.variables = {}
-        self.watchers, self.daemons, self.programs = {}, {}, {}
+        self.daemons, self.programs = {}, {}
 
         self.scripts = self.directory / "bin"
         self.scripts.mkdir()
@@ -213,7 +213,7 @@ class Site(Cluster):
         script.write_text(text)
 
     def form_cluster(self):
-        self.start_watcher(SEED)
+        self.boot_daemon(SEED)
         self.boot(*FIRST_MACHINES)
         self.wait_for_cluster()
         self.wait_until("the write", lambda: self.program.write(0, VALUE))
@@ -226,23 +226,18 @@ class Site(Cluster):
 
     def boot(self, *machines):
         for machine in machines:
-            self.start_watcher(machine, self.program.table.replace("@s1", f"@{self.host_names[machine]}"))
-            self.start_instance(machine)
+            self.boot_daemon(machine, self.program.table.replace("@s1", f"@{self.host_names[machine]}"))
             self.start_program(machine)
 
-    def start_watcher(self, machine, table=""):
+    def boot_daemon(self, machine: int, table: str = "") -> None:
         self.config(machine).write_text(f"""cluster = "shop"
 secret = "the secret of the tests"
 seeds = ["{address(SEED)}"]
 dns.listen = "127.0.0.1:53"
 {table}""")
-        command = f"exec cluster-host run --config {self.config(machine)}"
-        self.watchers[machine] = self.start_script(machine, "watcher", command)
-
-    def start_instance(self, machine):
         boot_id = self.directory / f"boot-{uuid.uuid4()}"
         boot_id.write_text(f"{uuid.uuid4()}\n")
-        daemon = f"cluster-host run --config {self.config(machine)} --instance {self.program.service}"
+        daemon = f"cluster-host run --config {self.config(machine)}"
         script = f"mount --bind {boot_id} /proc/sys/kernel/random/boot_id; exec {daemon}"
         self.daemons[machine] = self.start_script(machine, "daemon", script)
 
@@ -261,7 +256,7 @@ dns.listen = "127.0.0.1:53"
         for machine in machines:
             # A dead machine sends nothing, not even the end of its connections.
             self.network.machines[machine].run_ip("link set eth0 down")
-            for processes in (self.programs, self.daemons, self.watchers):
+            for processes in (self.programs, self.daemons):
                 if machine in processes:
                     end(processes.pop(machine))
 

@@ -5,8 +5,6 @@ It needs root, Debian 12 and systemd-nspawn. The files and commands come from th
 
 import argparse
 import http.client
-import os
-import sys
 import tempfile
 import threading
 import time
@@ -17,10 +15,11 @@ from pathlib import Path
 
 from tests.lab.clock import wait_for
 from tests.lab.guides import block
-from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, run
+from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, enter_namespaces, run
 from tests.lab.network import Network
 
 CONFIG = "/etc/cluster-host/cluster.toml"
+DROP_INS = "/etc/cluster-host/cluster.services"
 NGINX_PORT = 8000
 # An application that is killed with its requests in flight, as most are.
 APPLICATION = """
@@ -38,7 +37,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
 """
-WORKER = '[services.worker]\ncheck.exec = ["systemctl", "is-active", "worker"]\n'
+WORKER = 'check.exec = ["systemctl", "is-active", "worker"]\n'
 
 
 def unit(command):
@@ -86,12 +85,12 @@ def traffic(proxy):
 
 
 def install(machines, files):
-    """Install the package, and run three services from one file"""
-    config = block("services.md", "[services.web]") + WORKER + block("services.md", "[topologies.hosted]")
-    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("proxies.md", "[[on_event]]")
+    """Install the package, and run three services from two tables and a file"""
+    config = block("services.md", "[services.web]") + block("services.md", "[topologies.hosted]")
+    config += block("proxies.md", "[[on_event]]")
     machines[0].copy(*files)
     machines[0].run(
-        "dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done"
+        "dpkg --extract cluster-host_*.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done"
     )
 
     for machine in machines:
@@ -113,12 +112,7 @@ def install(machines, files):
         machine.write(
             "/etc/cluster-host/hosted.json", block("services.md", "rds.example").replace("shop.rds.example", "10.0.9.9")
         )
-        machine.run(block("services.md", "enable --now cluster-host@web"))
-
-    advice = "systemctl enable --now cluster-host@worker"
-    for machine in machines:
-        assert advice in machine.try_run("cluster-host status").stdout
-        machine.run(advice)
+        machine.write(f"{DROP_INS}/worker.toml", WORKER)
 
 
 def set_up_nginx(machines):
@@ -160,7 +154,7 @@ def rotate_secret(machines):
                     f"install -o cluster-host -m 400 new /etc/cluster-host/; sed -i 's|^secret = .*|secret = {value}|' {CONFIG}"
                 )
             time.sleep(1)
-            machines[0].wait_for(f"cluster-host secrets; test $(cluster-host secrets | grep -cE ' {listed}$') = 12")
+            machines[0].wait_for(f"cluster-host secrets; test $(cluster-host secrets | grep -cE ' {listed}$') = 3")
 
 
 def reboot_each(machines):
@@ -177,14 +171,14 @@ def reboot_each(machines):
 def hold_machine(machines):
     """A hold covers the machine, and outlasts a reboot"""
     machine, observer = machines[2], machines[0]
-    is_held = (
-        f"test $(cluster-host members --state leaving --attribute maintenance=disk | grep -c @{machine.address}) = 3"
-    )
+    held = "cluster-host members --state leaving --attribute maintenance=disk"
+    is_held = f"test $({held} | grep -cE '^(web|worker|exporter)@{machine.address}') = 3"
     with traffic(observer):
-        # This unit can only learn of the hold from the directory that it shares with the others.
-        machine.run("systemctl stop cluster-host@exporter")
-        assert machine.run("cluster-host hold --reason disk").count("is leaving") == 2
-        machine.run("systemctl start cluster-host@exporter")
+        # A service that is added during the hold is held too.
+        machine.run(f"mv {DROP_INS}/worker.toml /srv/; cluster-host reload")
+        output = machine.run("cluster-host hold --reason disk")
+        assert all(f"{it}@{machine.address} is leaving" in output for it in ("web", "exporter")), output
+        machine.run(f"mv /srv/worker.toml {DROP_INS}/")
         observer.wait_for(is_held)
         machine.reboot()
         machine.wait_for(is_held)
@@ -193,19 +187,22 @@ def hold_machine(machines):
 
 
 def read_journal(machines):
-    """A check that fails in the sandbox is a warning in the journal, and so is a removed table"""
+    """A check that fails in the sandbox is a warning in the journal, and so is a bad file"""
     machine = machines[1]
-    machine.run(f"""
-        printf '[services.job]\\ncheck.exec = ["pgrep", "sleep"]\\n' >> {CONFIG}
-        systemctl start cluster-host@job
-    """)
-    machine.wait_for("journalctl --unit cluster-host@job --priority warning --output cat | grep '^libcluster.*sandbox'")
-    machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
-    machine.wait_for("journalctl --unit cluster-host@job --priority warning | grep 'stop and disable cluster-host@job'")
-    machine.run("systemctl is-active cluster-host@job; systemctl stop cluster-host@job")
-    machine.run(
-        "! systemctl start cluster-host@job; journalctl --unit cluster-host@job --priority err | grep 'no table'"
-    )
+    warnings = "journalctl --unit cluster-host --priority warning --output cat"
+    machine.write(f"{DROP_INS}/job.toml", 'check.exec = ["pgrep", "sleep"]\n')
+    machine.wait_for(f"{warnings} | grep '^libcluster.*sandbox'")
+    machine.write(f"{DROP_INS}/typo.toml", "prot = 8081\n")
+    machine.wait_for(f"{warnings} | grep typo.toml")
+
+    # The bad file costs only its own service, even at a restart.
+    machine.run("systemctl restart cluster-host")
+    wait_all_up(machines)
+    machine.run(f"rm {DROP_INS}/{{job,typo}}.toml")
+    machines[0].wait_for("test $(cluster-host members | grep -c ^job@) = 0")
+
+    # The unit that a table had before 0.3 must not start a second daemon.
+    machine.run("systemctl start cluster-host@web; test $(pgrep --count --parent 1 --exact cluster-host) = 1")
     wait_all_up(machines)
 
 
@@ -225,7 +222,7 @@ def use_stable_names(machines):
                 install start-{service} /usr/local/bin/
                 echo '{table}' >> {CONFIG}
                 systemctl daemon-reload
-                systemctl enable --now cluster-host@{service} {unit_name}
+                systemctl enable --now {unit_name}
             """
             )
 
@@ -251,7 +248,8 @@ def retire_machine(machines):
     """One command retires a dead machine"""
     wait_all_up(machines)
     machines[2].power_off()
-    machines[0].wait_for("test $(cluster-host members --state down | grep -cE '@(10.0.0.3|s3)') = 5")
+    # These are five services, and the daemon's own node.
+    machines[0].wait_for("test $(cluster-host members --state down | grep -cE '@(10.0.0.3|s3)') = 6")
     machines[0].wait_for("cluster-host forget 10.0.0.3")
     machines[1].wait_for("test $(cluster-host members | grep -cE '@(10.0.0.3|s3)') = 0")
 
@@ -264,19 +262,12 @@ def main():
         "--packages", type=Path, required=True, help="directory with the .deb files that this machine lacks"
     )
     options = parser.parse_args()
-    if os.getpid() != 1:
-        os.execvp(
-            "unshare",
-            ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *sys.orig_argv],
-        )
-    os.umask(0o022)
-    sys.stdout.reconfigure(line_buffering=True)
+    enter_namespaces()
 
     # The guides use these addresses.
     network = Network(3, subnet="10.0")
     network.join("10.0.0.254")
     run("""
-        mount -t tmpfs -o mode=755 tmpfs /run
         dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --pid-file= --user=root --local=/#/ --address=/example.org/10.0.9.8
     """)
     directory = Path(tempfile.mkdtemp(dir="/run"))

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -21,21 +22,43 @@ def run(script, **options):
     return subprocess.run(["bash", "-euo", "pipefail", "-c", script], check=True, text=True, **options)
 
 
-def build_package(program, plugins, directory):
-    """Packs a build with the units, the scripts and the config file of the Debian package."""
+def enter_namespaces() -> None:
+    """Starts this suite again with its own network, mounts and processes, so that no machine outlives it."""
+    if os.getpid() != 1:
+        os.execvp(
+            "unshare",
+            ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *sys.orig_argv],
+        )
+    os.umask(0o022)
+    sys.stdout.reconfigure(line_buffering=True)
+    run("mount -t tmpfs -o mode=755 tmpfs /run")
+
+
+def build_package(program: Path, plugins: Path | None, directory: Path, source: Path = ROOT) -> Path:
+    """Packs a build with the units, the scripts and the config file that the Debian package has in `source`."""
     script = r"""
         sources=$root/scripts/release/deb
+        version=$("$program" --version | awk 'NR == 1 { print $2 }')
         mkdir -p deb/{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}
         install -s "$program" deb/usr/bin/cluster-host
-        install -s -m 644 "$plugins/libstrategy_basic.so" deb/usr/lib/cluster-host/plugins/
+        [[ -z $plugins ]] || install -s -m 644 "$plugins/libstrategy_basic.so" deb/usr/lib/cluster-host/plugins/
         install -m 644 "$root"/deploy/systemd/*.service deb/usr/lib/systemd/system/
         install -m 644 "$sources/cluster.toml" deb/etc/cluster-host/
-        sed 's/#DEBHELPER#/systemctl enable --now cluster-host/' "$sources/postinst" | install /dev/stdin deb/DEBIAN/postinst
-        printf 'Package: cluster-host\nVersion: 0\nArchitecture: all\nMaintainer: none\nDescription: a test\n' > deb/DEBIAN/control
-        dpkg-deb -Znone --build deb cluster-host_0.deb > /dev/null
+        echo /etc/cluster-host/cluster.toml > deb/DEBIAN/conffiles
+
+        # This stands in for the part that cargo-deb generates.
+        start='[ -n "$2" ] || systemctl enable cluster-host; systemctl daemon-reload; systemctl restart cluster-host'
+        sed "s/#DEBHELPER#/$start/" "$sources/postinst" | install /dev/stdin deb/DEBIAN/postinst
+        install "$sources"/{prerm,postrm} deb/DEBIAN/
+
+        printf 'Package: cluster-host\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: a test\n' \
+            "$version" > deb/DEBIAN/control
+        dpkg-deb -Znone --build deb "cluster-host_$version.deb" > /dev/null
+        rm -r deb
+        echo "cluster-host_$version.deb"
     """
-    run(script, cwd=directory, env={**os.environ, "root": ROOT, "program": program, "plugins": plugins})
-    return directory / "cluster-host_0.deb"
+    variables = {**os.environ, "root": source, "program": program, "plugins": plugins or ""}
+    return directory / run(script, cwd=directory, env=variables, stdout=subprocess.PIPE).stdout.strip()
 
 
 class Machine:
