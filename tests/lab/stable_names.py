@@ -94,7 +94,7 @@ class Program:
 
     def __init__(self, site):
         self.site = site
-        blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", section(self.heading), re.M | re.S))
+        blocks = dict(re.findall(r"^```(\w+)[^\n]*\n(.*?)^```$", section(self.heading), re.M | re.S))
         self.service = re.search(r"services\.(\w+)", blocks["toml"])[1]
         self.table = blocks["toml"]
         self.script = blocks["sh"]
