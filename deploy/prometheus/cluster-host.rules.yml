@@ -132,7 +132,6 @@ groups:
         expr: >-
           cluster_ready{job="cluster-host"} == 0
           unless on (instance, node) cluster_local_node_held{job="cluster-host"} == 1
-          unless on (instance) min by (instance) (cluster_local_node_held{job="cluster-host"}) == 1
         for: 10m
         labels:
           severity: warning

@@ -163,7 +163,7 @@ tests:
           - labels: '{alertname="ClusterStateNotSaved"}'
             value: 1
 
-  # a has a held service and a failed one. All of b is held. c has a release without the label `node`, and is held.
+  # a has a held service and a failed one. Only b's own node is held. c is held, and too old for the label `node`.
   - interval: 1m
     input_series:
       - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="cluster-host@a"}', values: "1x20" }
@@ -172,12 +172,12 @@ tests:
       - { series: 'cluster_local_node_held{job="cluster-host",instance="a",node="web@a"}', values: "1x20" }
       - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="mail@a"}', values: "0x20" }
       - { series: 'cluster_local_node_held{job="cluster-host",instance="a",node="mail@a"}', values: "0x20" }
-      - { series: 'cluster_ready{job="cluster-host",instance="a"}', values: "0x20" }
-      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="cluster-host@b"}', values: "0x20" }
-      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="cluster-host@b"}', values: "1x20" }
-      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="web@b"}', values: "0x20" }
-      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="web@b"}', values: "1x20" }
-      - { series: 'cluster_ready{job="cluster-host",instance="b"}', values: "0x20" }
+      - { series: 'cluster_ready{job="cluster-host",instance="a",node="cluster-host@a"}', values: "0x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="shop@b"}', values: "0x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="shop@b"}', values: "1x20" }
+      - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="web@b"}', values: "1x20" }
+      - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="web@b"}', values: "0x20" }
+      - { series: 'cluster_ready{job="cluster-host",instance="b",node="shop@b"}', values: "0x20" }
       - { series: 'cluster_local_node_up{job="cluster-host",instance="c"}', values: "0x20" }
       - { series: 'cluster_local_node_held{job="cluster-host",instance="c"}', values: "1x20" }
       - { series: 'cluster_ready{job="cluster-host",instance="c"}', values: "0x20" }
