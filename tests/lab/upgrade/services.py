@@ -230,7 +230,7 @@ class Tables(Site):
 
         self.roll_back()
         with self.unnoticed("to 0.3 again"):
-            self.roll([1, PROXY, 2], "0.3")
+            self.roll([1, PROXY], "0.3")
         self.check_saved_state()
 
         self.command(1, "drain", "--instance", "search", "--cancel")
@@ -239,16 +239,17 @@ class Tables(Site):
         self.wait_expected()
 
     def roll_back(self) -> None:
-        """A rollback loses the instances' holds and the drains since the upgrade, so machine 1 is held first."""
-        with self.unnoticed("back to 0.2 while serving"):
-            self.roll([2, PROXY], "0.2")
+        """Follows the guide, which holds the machine first.
 
+        A rollback loses the instances' holds and the drains since the upgrade. Other machines may also see the services
+        as `down`, until they find the tables' own daemons.
+        """
         serving = set(self.serving)
         self.command(1, "drain", "--instance", "mail")
         self.command(1, "hold", "--reason", "rollback")
         self.serving = {instance for instance in serving if instance[1] != 1}
         with self.unnoticed("back to 0.2 while held"):
-            self.roll([1], "0.2")
+            self.roll([1, PROXY], "0.2")
 
         # Only the hold is repeated. The drain from before the upgrade is still there, and that of `mail` is lost.
         self.command(1, "hold", "--instance", "billing", "--reason", "disk")
