@@ -44,6 +44,7 @@ BENCHMARKS = {
     },
     "newcomer": [["scripts/isolated.sh", *PYTHON, "benches.newcomer", "--program", BUNDLE]],
     "scale": [[*WITH_NEW_OTP, *PYTHON, "benches.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
+    "machines": [[*PYTHON, "benches.machines", *PROGRAM]],
     "proxies": [[*PYTHON, "benches.proxies", *PROGRAM]],
     "load": [[*PYTHON, "benches.load", *PROGRAM]],
     "state": [[*PYTHON, "benches.state", *PROGRAM]],
