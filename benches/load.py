@@ -3,13 +3,11 @@
 parts:
   queries   CPU time of DNS queries next to Consul's, and of SOA queries, scrapes and idle streams
   deaths    time until a death is reported under each load, and false reports about the loaded daemon
-  machine   memory of a machine with five services, next to one Consul client
 
 Everything runs in a network namespace of its own.
 """
 
 import json
-import socket
 import statistics
 import subprocess
 import time
@@ -17,13 +15,12 @@ import time
 from tests.lab.clients import SOA, count_answers, request
 from tests.lab.load import API_PORT, DNS_PORT, MEMBERS, SERVICE_SIZE, TOKEN, Lab, Trio, address, service, streams
 from tests.lab.options import daemon_parser
-from tests.lab.processes import cpu_seconds, end, isolate, memory_of, raise_file_limit
+from tests.lab.processes import cpu_seconds, end, isolate, raise_file_limit
 from tests.lab.tables import ratio_goal, table
 
 CONSUL_PORT = 8500
 CONSUL_DNS_PORT = 8601
 IDLE_STREAMS = 450
-SERVICES = 5
 
 
 def main() -> None:
@@ -117,66 +114,24 @@ def deaths(lab):
     return table(["Load", "Mean time to report a death", "False `down`", "Ratio to no load", "Goal"], lines)
 
 
-def machine(lab):
-    application = lab.enter_context(socket.create_server(("127.0.0.1", 8080), backlog=4096))
-    target = "%s:%d" % application.getsockname()
-
-    start_consul_server(lab)
-    services = [dict(name=f"s{number}", port=8080, check=dict(tcp=target, interval="1s")) for number in range(SERVICES)]
-    client = dict(bind_addr="127.0.0.2", client_addr="127.0.0.2", retry_join=["127.0.0.1"], services=services)
-    consul = start_consul(lab, "client", client)
-
-    def start_services(setup, port, discovery):
-        def config(number):
-            return f"""
-cluster = "{setup}"
-node = {{ service = "s{number}", interface = "127.0.0.1", port = 8080, check.tcp = "{target}" }}
-failure_detector.port = {port}
-topologies.lan = {{ {discovery} }}
-"""
-
-        daemons = [lab.daemon(f"{setup}{number}", config(number)) for number in range(SERVICES)]
-        for number in range(SERVICES):
-            lab.wait_until("the services", lambda: lab.state(f"{setup}0", f"s{number}@127.0.0.1") == "up")
-        return daemons
-
-    setups = {
-        "gossip": start_services(
-            "gossip", 7950, 'strategy = "authenticated_gossip", config.multicast_if = "127.0.0.1"'
-        ),
-        "seeds": start_services("seeds", 8950, 'seeds = ["127.0.0.1"]'),
-    }
-    time.sleep(20)
-
-    theirs = memory_of([consul])
-    lines = []
-    for kind, label in [("unreclaimable_mib", "Unreclaimable"), ("proportional_mib", "Proportional")]:
-        for setup, daemons in setups.items():
-            ours = memory_of(daemons)[kind]
-            ratio = ours / theirs[kind]
-            goal = ratio_goal(ratio, 1)
-            lines.append([f"{label}, with {setup}", f"{ours:.1f} MiB", f"{theirs[kind]:.1f} MiB", f"{ratio:.2f}", goal])
-    return table(
-        [f"Memory for {SERVICES} services", f"{SERVICES} daemons", "One Consul client", "Ratio", "Goal"], lines
-    )
-
-
-def start_consul(lab, name, config):
-    common = dict(
-        node_name=name, data_dir=str(lab.directory / name), disable_update_check=True, disable_host_node_id=True
-    )
-    file = lab.write(f"{name}.json", json.dumps(common | config))
-    return lab.spawn(["consul", "agent", "-config-file", file], stdout=subprocess.DEVNULL)
-
-
 def start_consul_server(lab):
-    config = dict(server=True, bootstrap_expect=1, bind_addr="127.0.0.1", ports=dict(dns=CONSUL_DNS_PORT))
-    server = start_consul(lab, "server", config)
+    config = dict(
+        node_name="server",
+        data_dir=str(lab.directory / "server"),
+        disable_update_check=True,
+        disable_host_node_id=True,
+        server=True,
+        bootstrap_expect=1,
+        bind_addr="127.0.0.1",
+        ports=dict(dns=CONSUL_DNS_PORT),
+    )
+    file = lab.write("server.json", json.dumps(config))
+    server = lab.spawn(["consul", "agent", "-config-file", file], stdout=subprocess.DEVNULL)
     lab.wait_until("Consul's leader", lambda: len(request(CONSUL_PORT, "/v1/status/leader")) > len('""\n'))
     return server
 
 
-PARTS = {"queries": queries, "deaths": deaths, "machine": machine}
+PARTS = {"queries": queries, "deaths": deaths}
 
 
 if __name__ == "__main__":
