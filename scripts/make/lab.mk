@@ -55,7 +55,7 @@ library-build:
 
 .PHONY: lab-load
 lab-load: debug setup-tests #: A daemon with 5,000 members, whose clients must not delay its failure detector
-	$(WITH) namespaces ip python3 -- $(LAB).load --test $(DEBUG_BUILD) $(OPTIONS)
+	$(WITH) namespaces ip python3 -- $(LAB).load $(DEBUG_BUILD) $(OPTIONS)
 
 .PHONY: lab-machines
 lab-machines: debug setup-tests #: The guides, on three machines with a real systemd. Needs root and Debian 12
@@ -69,7 +69,7 @@ lab-netsplits: debug setup-real #: `disconnect_after` with real Erlang nodes und
 
 .PHONY: lab-networks
 lab-networks: debug setup-test-all #: The failure detector and gossip under the faults of real networks
-	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector --test $(DEBUG_BUILD) $(OPTIONS)
+	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector $(DEBUG_BUILD) $(OPTIONS)
 
 .PHONY: lab-pods
 lab-pods: debug setup-real #: deploy/kubernetes on a real control plane, through rollouts and power losses. Needs micromamba
@@ -83,7 +83,7 @@ lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable name
 
 .PHONY: lab-state
 lab-state: debug setup-tests #: The state directory on slow disks, and through crashes
-	$(WITH) namespaces ip python3 -- $(LAB).state --test $(DEBUG_BUILD) $(OPTIONS)
+	$(WITH) namespaces ip python3 -- $(LAB).state $(DEBUG_BUILD) $(OPTIONS)
 
 # The old version: the last release's tag, unless you name a commit.
 UPGRADE_FROM ?= $(shell git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null)
@@ -96,6 +96,20 @@ lab-upgrade: upgrade-source debug setup-real #: Rolling upgrades from the last r
 	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
 	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
 	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(OPTIONS)
+
+# The commits of 0.1.0 and 0.2.0, which had a daemon for each service.
+SERVICES_UPGRADE_FROM := 1bed7431 f4635cc9
+
+.PHONY: lab-upgrade-services
+lab-upgrade-services: debug setup-real #: From a daemon for each service to one, and back. SYSTEMD=1 uses Debian packages, as root
+	for commit in $(SERVICES_UPGRADE_FROM); do \
+	    mkdir -p "$(UPGRADE)/$$commit" && git archive "$$commit" | tar -x -C "$(UPGRADE)/$$commit" && \
+	    $(CARGO) build --locked --manifest-path "$(UPGRADE)/$$commit/Cargo.toml" --target-dir "$(UPGRADE)/$$commit/target" \
+	        --package cluster-host-bare || exit; \
+	done
+	$(WITH) namespaces ip nft python3 -- $(LAB).upgrade.services --logs "$(UPGRADE)/logs" \
+	    --programs $(SERVICES_UPGRADE_FROM:%="$(UPGRADE)/%/target/debug/cluster-host-bare") "$(TARGET)/debug/cluster-host-bare" \
+	    $(if $(SYSTEMD),--systemd $(SERVICES_UPGRADE_FROM:%="$(UPGRADE)/%")) $(OPTIONS)
 
 .PHONY: upgrade-source
 upgrade-source:

@@ -70,7 +70,7 @@ docs: #+ Build the documentation site into target/site/, and check its links. Ne
 # cargo-semver-checks doesn't follow re-exports across crates, so its baseline has today's split into an SDK and its types.
 # The frozen plugin covers the API from before that. Move the baseline to each release.
 .PHONY: semver
-semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev 1cf7222cc96b --release-type minor --only-explicit-features
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev 470fa0c1 --release-type minor --only-explicit-features
 semver: FROZEN = $(TARGET)/frozen
 semver: #+ Check that plugins written for the frozen SDK still compile. Needs the repository's history
 	scripts/setup/cargo.sh semver-checks

@@ -39,7 +39,6 @@ LOAD_SECONDS_MIN = 8
 
 def main():
     parser = daemon_parser(__doc__)
-    parser.add_argument("--test", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     isolate()
     raise_file_limit()

@@ -16,7 +16,6 @@ LOG_TAIL_LINES = 12
 
 def main() -> int:
     parser = Parser(__package__, __doc__, CASE_SETUPS, ["gossip", "list"])
-    parser.add_argument("--test", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     prepare(options, {options.program: BUILD_FIX}, has_cases=True)
     return 0 if test(options) else 1

@@ -15,7 +15,6 @@ from tests.lab.state.daemon import Site
 def main() -> None:
     parser = daemon_parser(__doc__)
     parser.add_argument("--seed", type=int, default=1, help="decides when a daemon is killed")
-    parser.add_argument("--test", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     isolate()
 
