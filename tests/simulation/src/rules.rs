@@ -253,9 +253,13 @@ impl Rules {
             let is_unknown = answer.is_none() && before.incarnation.is_none();
             let is_kept = is_dead && (is_in(REGISTRY, after) || is_in(LIST, after));
             let is_hearsay = topology == GOSSIP && heartbeat.is_none() && (is_unknown || is_kept);
+            // A service goes with its table, or with its daemon's node.
+            let is_own_service = before.is_local() && !before.is_self;
+            let has_lost_daemon = before.daemon_node().is_some_and(|it| !is_in(topology, self.member(&it)));
             assert!(
                 has_left
-                    || before.is_local() && !before.is_self
+                    || is_own_service
+                    || has_lost_daemon
                     || is_hearsay
                     || self.step.has_exclusion
                     || (is_dead && silence >= Duration::from_hours(1)),
