@@ -74,7 +74,12 @@ pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
 
             for (host, other) in running() {
                 let snapshot = &other.state.members;
-                let member = snapshot.members.get(name).filter(|member| has_left(member));
+                // Only its own daemon can withdraw a service, so a dead one's services stay for as long as its node does.
+                let has_daemon = |member: &Member| {
+                    member.daemon_node().is_some_and(|it| snapshot.members.contains_key(&it))
+                };
+                let member =
+                    snapshot.members.get(name).filter(|member| has_left(member) && !has_daemon(member));
                 if is_in(GOSSIP, member.map(AsRef::as_ref)) {
                     ghosts.push(format!(
                         "{} knows that {name} has left, but {} has {member:?}",
