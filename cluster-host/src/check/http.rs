@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{anyhow, bail};
 use axum::http::response::Parts;
 use cluster_sdk::Secret;
+use futures_util::future::OptionFuture;
 use hyper::{
     HeaderMap, Request, StatusCode,
     client::conn::http1,
@@ -133,7 +134,8 @@ impl HttpCheck {
             None => Box::new(stream),
         };
 
-        let (mut sender, mut driver) = http1::handshake(TokioIo::new(socket)).await?;
+        let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await?;
+        let mut driver = Some(driver);
         let mut request =
             Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
         let is_closing = headers.contains_key(header::CONNECTION);
@@ -147,10 +149,11 @@ impl HttpCheck {
             Ok::<_, hyper::Error>((head, is_read && !is_closing && sender.ready().await.is_ok()))
         };
 
-        // hyper only makes progress while its driver is polled. If the driver finishes first, the exchange
-        // still has the result.
+        // hyper only makes progress while its driver is polled. If the driver finishes first, the exchange still has the
+        // result, but a request that hasn't been sent only fails once the driver is dropped.
         let drive = async {
-            drop((&mut driver).await);
+            OptionFuture::from(driver.as_mut()).await;
+            driver = None;
             std::future::pending().await
         };
         let (head, is_open) = tokio::select! {
@@ -158,7 +161,7 @@ impl HttpCheck {
             never = drive => never,
         };
 
-        let connection = is_open.then(|| IdleConnection(driver.into_parts().io.into_inner()));
+        let connection = driver.filter(|_| is_open).map(|it| IdleConnection(it.into_parts().io.into_inner()));
         Ok((head, connection))
     }
 
