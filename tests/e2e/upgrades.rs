@@ -155,7 +155,12 @@ fn the_debian_package_has_the_configuration_of_the_last_release() {
 /// The saved state, the hooks and `run --stdio` have the same members and events.
 #[test]
 fn the_api_only_adds_to_that_of_the_last_release() {
-    let released = serde_json::from_str(&read_released("openapi.json")).unwrap();
+    let mut released: Value = serde_json::from_str(&read_released("openapi.json")).unwrap();
+    // This parameter still takes a number, but now a port's name too.
+    let parameters = released["paths"]["/v1/prometheus/targets"]["get"]["parameters"].as_array_mut().unwrap();
+    let port = parameters.iter_mut().find(|parameter| parameter["name"] == "port").unwrap();
+    port["schema"] = serde_json::json!({ "anyOf": [port["schema"]] });
+
     assert_eq!(incompatibility(&released, contract::document()), None);
 }
 
