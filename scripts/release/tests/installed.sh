@@ -69,7 +69,7 @@ ip address add 10.0.0.2/24 dev eth0
 ip route add default dev eth0
 cluster-host keygen /tmp/secret
 install -o cluster-host -m 400 /tmp/secret /etc/cluster-host/
-sed -n '/^# cluster =/,/^# port/ { s/^# \?//p }' /tmp/empty.toml >"$config"
+sed -n '/^# cluster =/,/^# port/ { s/^# \?//p }' /tmp/empty.toml | sed 's/^.node.$/[services.web]/' >"$config"
 systemctl restart cluster-host
 mkdir /etc/cluster-host/cluster.services
 echo 'port = 8081' >/etc/cluster-host/cluster.services/mail.toml
@@ -86,7 +86,7 @@ rm -r /etc/cluster-host/cluster.services
 step "a second daemon needs a config file of its own"
 systemctl start cluster-host@web
 equal "state of a table's unit" "$(systemctl show cluster-host@web --property ActiveState --value)" inactive
-sed 's/^.services.web./[node]\nservice = "api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
+sed 's/^.services.web./[node]/; s/"web"/"api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
 systemctl enable --now cluster-host@api
 wait_until "the second daemon's node is up" has_service 'api  *up'
 application cluster-host drain --instance api
