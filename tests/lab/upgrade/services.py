@@ -28,6 +28,8 @@ from tests.lab.upgrade.traffic import DNS_PORT, PROXY, Instance, load, resolve, 
 
 VERSIONS = ("0.1", "0.2", "0.3")
 API_PORT = 4444
+# On a busy machine, a Python server under load can miss the default timeout, which has nothing to do with an upgrade.
+CHECK = 'check = { http = "/", timeout = "10s" }'
 QUERY_SECONDS = 0.1
 # Longer than the grace period of a daemon, after which a false report would come.
 SETTLE_SECONDS = 6
@@ -116,7 +118,7 @@ class Site(Cluster):
             f'dns = {{ listen = "127.0.0.1:{DNS_PORT}", domain = "consul" }}',
         ]
         for table in self.tables(machine):
-            lines.append(f'services.{table} = {{ port = {self.ports[table]}, check.http = "/" }}')
+            lines.append(f'services.{table} = {{ port = {self.ports[table]}, {CHECK} }}')
         return "\n".join(lines) + "\n"
 
     def form(self) -> None:
@@ -273,7 +275,7 @@ class Nodes(Site):
         return []
 
     def config(self, machine: int) -> str:
-        node = "" if machine == PROXY else 'node = { service = "web", port = 8080, check.http = "/" }\n'
+        node = "" if machine == PROXY else f'node = {{ service = "web", port = 8080, {CHECK} }}\n'
         return super().config(machine) + node
 
     def exercise(self) -> None:
