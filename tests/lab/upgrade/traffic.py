@@ -37,6 +37,8 @@ def start_instance(cluster: Cluster, machine: int, port: int) -> None:
 
     with cluster.network.inside(machine):
         server = socketserver.ThreadingTCPServer(("", port), Numbered)
+    # With the default backlog of 5, the kernel drops connections under load, and they're only repeated after a second.
+    server.socket.listen(128)
     server.daemon_threads = True
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
