@@ -65,8 +65,8 @@
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
 -define(TABLES,
-        [api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, ports, process, prune,
-         ready, reload, retry, state, stdio, tls]).
+        [api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, ports, process,
+         prune, ready, reload, retry, state, stdio, tls]).
 %% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA
 %% queries.
 -define(START_TIMEOUT_MS, 10000).
