@@ -4,7 +4,6 @@ The exit code is 1 if a load causes a false report, holds up a report, or locks 
 network namespace of its own.
 """
 
-import argparse
 import json
 import multiprocessing
 import os

@@ -3,7 +3,6 @@
 Each case has a small cluster of its own. In the cases that need seeds, a seed replaces gossip.
 """
 
-import argparse
 import sys
 
 from tests.lab.detector.cases import CASES

@@ -3,7 +3,6 @@
 Everything runs in a network namespace of its own.
 """
 
-import argparse
 import random
 
 from tests.lab.options import daemon_parser

@@ -118,7 +118,7 @@ class Site(Cluster):
             f'dns = {{ listen = "127.0.0.1:{DNS_PORT}", domain = "consul" }}',
         ]
         for table in self.tables(machine):
-            lines.append(f'services.{table} = {{ port = {self.ports[table]}, {CHECK} }}')
+            lines.append(f"services.{table} = {{ port = {self.ports[table]}, {CHECK} }}")
         return "\n".join(lines) + "\n"
 
     def form(self) -> None:
