@@ -68,6 +68,8 @@ fn check(plugins: &Plugins, isolation: &str, abuser: &str, (abuse, message): (&s
     let host =
         Host::start(Launch { config, plugins: plugins.path().into(), env: env.into(), ..Launch::default() });
 
+    // The daemon can name an abuse before its API listens.
+    host.get("/v1/status");
     let began = now();
     host.wait_line(message);
     wait_until("the end of the abuse", || {
