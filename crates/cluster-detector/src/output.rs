@@ -25,8 +25,6 @@ pub(crate) enum Output {
     Misnamed(NodeName, NodeName),
     /// This peer turns out to have forgotten the local node.
     Unlisted(NodeId),
-    /// An operator has removed this dead member at another daemon.
-    Forget(NodeName),
     /// Log and count this. It changes no member.
     Suspicion(NodeName, SuspicionEvent, Suspicion),
 }

@@ -156,21 +156,6 @@ fn repeated_lists_of_dead_peers_start_few_probes() {
 }
 
 #[test]
-fn a_living_member_is_forgotten_only_if_it_is_found_dead_right_after_the_request() {
-    for (delay_s, is_forgotten) in [(1, true), (60, false)] {
-        let (mut detector, now) = cluster(3);
-        let has_forgotten =
-            |it: &Detector| it.context.outputs.iter().any(|output| matches!(output, Output::Forget(_)));
-        receive(&mut detector, 1, Body::Forget(id(2)), now);
-        assert!(!has_forgotten(&detector));
-
-        let result = ProbeResult { liveness: Liveness::Unreachable, incarnation: None };
-        detector.declare(id(2), result, now + Duration::from_secs(delay_s));
-        assert_eq!(has_forgotten(&detector), is_forgotten);
-    }
-}
-
-#[test]
 fn an_endless_flood_does_not_hide_a_death() {
     let (mut detector, began) = cluster(2);
     for millisecond in 0..3_000 {

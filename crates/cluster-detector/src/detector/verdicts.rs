@@ -90,15 +90,5 @@ impl Detector {
         if result.liveness == Liveness::Stopped {
             self.events.push_back((id, PeerEvent::Stopped));
         }
-        self.forget_if_dead(id, now);
-    }
-
-    /// Carries out a recent request to forget a peer, unless the peer answers.
-    pub(super) fn forget_if_dead(&mut self, id: NodeId, now: Instant) {
-        let Some(peer) = self.context.peers.get_mut(id).filter(|peer| !peer.is_alive()) else { return };
-        let requested_until = peer.interest.forget_until.take();
-        if requested_until > Some(now) {
-            self.context.outputs.push_back(Output::Forget(peer.name.clone()));
-        }
     }
 }

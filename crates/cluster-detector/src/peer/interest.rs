@@ -9,8 +9,6 @@ pub(crate) struct Interest {
     pub(crate) joins: Vec<String>,
     /// If set, the membership wants an ack to a ping sent after this time, even if the description is unchanged.
     pub(crate) confirm_from: Option<Instant>,
-    /// Until when the peer is forgotten as soon as it is found dead, because an operator has removed it elsewhere.
-    pub(crate) forget_until: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
