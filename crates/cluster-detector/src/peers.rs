@@ -19,7 +19,7 @@ use crate::{
     route::Location,
 };
 
-/// How many witnesses are asked in each round.
+/// How many witnesses are asked in each round. A removal is relayed to as many members.
 pub(crate) const WITNESSES: usize = 2;
 /// How many members we pick from, in the hope of finding witnesses that aren't suspects themselves.
 const WITNESS_CANDIDATES: usize = 8;
