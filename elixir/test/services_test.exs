@@ -243,7 +243,7 @@ defmodule ServicesTest do
 
     wait_until(fn -> elem(cli(web, "services shop"), 0) =~ ":4001" end)
     [release, _] = String.split(to_string(a.name), "@")
-    assert {text, 0} = cli(web, "hold")
+    assert {text, 1} = cli(web, "hold")
     assert text =~ "#{a.name}: in its release, run: bin/#{release} rpc 'ClusterHost.drain()'"
   end
 

@@ -35,7 +35,8 @@ def hung_disk(site):
     assert "the disk did not respond" in daemon.command("status").stdout
 
     daemon.set_sync_seconds(0)
-    site.wait_until("the hold to be saved", lambda: daemon.command("hold").returncode == 0)
+    # The command still exits with 1, because the survivor serves on the same machine.
+    site.wait_until("the hold to be saved", lambda: "isn't saved" not in daemon.command("hold").stderr)
     site.wait_until("the warning", lambda: "disk is slow" in daemon.command("status").stdout)
     daemon.stop(SIGKILL)
     daemon.start()
