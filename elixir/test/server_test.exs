@@ -116,6 +116,8 @@ defmodule ServerTest do
 
   # Returns a task that waits for the result, once the server knows about the wait.
   defp begin_to_await(node, count) do
+    # An earlier caller that has timed out is only forgotten once the server has read its mailbox.
+    call(node, ClusterHost, :members, [])
     before = monitors(node)
     task = Task.async(fn -> call(node, ClusterHost, :await_members, [count, 1_000_000_000_000]) end)
     wait_until(fn -> monitors(node) > before end)
