@@ -172,7 +172,8 @@ fn long_a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
     server.run("ALTER ROLE postgres SET default_transaction_read_only = on");
     server.run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND usename = 'postgres'");
     for host in &cluster.hosts {
-        host.wait_health("t", "degraded", &["in a read-only transaction"]);
+        // The reason is the refused write at first, and then that all entries have expired.
+        host.wait_health("t", "degraded", &["read-only", "name the primary server"]);
     }
     cluster.wait_for_counter("failures", 20);
     server.run("ALTER ROLE postgres RESET default_transaction_read_only");
