@@ -554,11 +554,12 @@ stop_waiting(Alias, State) ->
     end.
 
 
-%% A correction can only lower the count, so the connections are read only if it would be high enough without one.
+%% The process hears of a lost connection after us, and a new one starts out with the old members. So Erlang's
+%% connections have the last word. They can only lower the count, and are read only if it's high enough without them.
 has_members(Count, #state{census = Census} = State) ->
     case cluster_host_census:connected(Census) >= Count of
         true ->
-            not needs_correction(State) orelse
+            not has_usual_functions(State) orelse
             cluster_host_census:connected_among(nodes([this, connected]), Census) >= Count;
         false ->
             false

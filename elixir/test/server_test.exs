@@ -186,6 +186,18 @@ defmodule ServerTest do
     assert Task.shutdown(waiter) == nil
   end
 
+  test "await_members doesn't count a lost node that cluster-host still takes for up", %{options: options} do
+    [a, b] = start_two(options)
+    frozen = daemon(a)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
+    kill([b.pid])
+    wait_for_cluster([a])
+
+    assert call(a, ClusterHost, :await_members, [2, 0]) == {:error, :timeout}
+    assert call(a, ClusterHost, :await_members, [1, 0]) == :ok
+    {_, 0} = System.cmd("kill", ["-CONT", "#{frozen}"])
+  end
+
   test "a lost connection is reported, however many messages wait for cluster-host", %{options: options} do
     # No list of the connections repairs a lost message.
     [a, b] = start_two(put_in(options[:topologies][:shop][:opts], list_interval: "1h"))
