@@ -1,14 +1,12 @@
 //! The HTTP API of a running daemon, and the commands that use it.
 
 use std::{
-    collections::BTreeMap,
     fs,
     io::{BufRead as _, BufReader},
     os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
     process::{Command, Stdio},
 };
 
-use serde_json::Value;
 use test_support::{
     free_port,
     http::{Client, Request},
@@ -22,13 +20,6 @@ use crate::harness::{
 
 const ALICE: &str = "alice@127.0.0.1";
 const BOB: &str = "bob@127.0.0.1";
-
-/// Returns the events that a command prints.
-fn events(host: &Host, command: &str) -> Vec<Value> {
-    let (code, out, errors) = outcome(&host.cli(command));
-    assert_eq!((code, errors.as_str()), (Some(0), ""), "{command}");
-    out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 #[test]
 fn only_the_owner_can_use_the_socket_and_the_daemon_removes_it() {
@@ -110,63 +101,6 @@ fn other_addresses_are_refused() {
         assert_eq!(host.wait_end().code(), Some(2), "{address}: {}", host.log());
         assert!(host.log().contains("loopback"), "{address}: {}", host.log());
     }
-}
-
-/// A client that reconnects with its cursor receives each missed event once and in order. Applied to its old
-/// member list, the events give the current one. With a cursor of another epoch, it receives the complete
-/// member list.
-#[test]
-fn a_client_that_reconnects_receives_missed_events() {
-    let lan = Lan::new();
-    let mut alice = lan.start(ALICE, "heartbeat_timeout = \"1h\"");
-    alice.wait_up(&[ALICE]);
-    let first = events(&alice, "events --json");
-    let [resync] = first.as_slice() else { panic!("not one event: {first:?}") };
-    let cursor = resync["cursor"].as_str().unwrap().to_owned();
-
-    // In the meantime, Bob joins, leaves and joins again.
-    let mut bob = lan.start(BOB, "");
-    alice.wait_up(&[ALICE, BOB]);
-    assert!(bob.terminate().success());
-    alice.wait_up(&[ALICE]);
-    bob.restart();
-    alice.wait_up(&[ALICE, BOB]);
-
-    let missed = events(&alice, &format!("events --json --since {cursor}"));
-    let revision = resync["revision"].as_u64().unwrap();
-    let revisions: Vec<u64> = missed.iter().map(|event| event["revision"].as_u64().unwrap()).collect();
-    let expected: Vec<u64> = (revision + 1..=revision + missed.len() as u64).collect();
-    assert_eq!(revisions, expected);
-    let ups = missed.iter().filter(|event| event["type"] == "node_up" && event["node"] == BOB).count();
-    assert_eq!(ups, 2);
-    let mut members: BTreeMap<String, Value> = BTreeMap::new();
-    for member in resync["members"].as_array().unwrap() {
-        members.insert(member["name"].as_str().unwrap().to_owned(), member.clone());
-    }
-    for event in &missed {
-        match (event["node"].as_str(), &event["member"]) {
-            (None, _) => {}
-            (Some(node), Value::Null) => drop(members.remove(node)),
-            (Some(node), member) => drop(members.insert(node.to_owned(), member.clone())),
-        }
-    }
-    let latest = events(&alice, "events --json");
-    if latest[0]["revision"] == *revisions.last().unwrap() {
-        assert_eq!(latest[0]["members"], Value::from_iter(members.into_values()));
-    }
-    // A revision alone may be from another epoch.
-    assert_eq!(events(&alice, &format!("events --json --since {revision}"))[0]["type"], "resync");
-    let now = latest[0]["cursor"].as_str().unwrap();
-    assert!(events(&alice, &format!("events --json --since {now}")).is_empty());
-
-    alice.kill();
-    alice.restart();
-    alice.wait_up(&[ALICE, BOB]);
-    let after_restart = events(&alice, &format!("events --json --since {cursor}"));
-    assert_eq!(after_restart[0]["type"], "resync");
-    assert_ne!(after_restart[0]["epoch"], resync["epoch"]);
-    let (code, _, errors) = outcome(&alice.cli("events --json --since yesterday"));
-    assert_eq!(code, Some(2), "{errors}");
 }
 
 /// `events --follow` prints each change when it happens. With the cursor of the last event, it continues

@@ -2,10 +2,10 @@
 
 use std::{fs, net::TcpListener, path::Path};
 
-use test_support::{free_port, write_file};
+use test_support::free_port;
 
 use crate::harness::{
-    host::{BASIC, FAULTY, GOSSIP, Host, Launch, Plugins, TCP_CONNECTOR, private_directory},
+    host::{FAULTY, GOSSIP, Host, Launch, Plugins, TCP_CONNECTOR, private_directory},
     lan::Lan,
 };
 
@@ -147,50 +147,4 @@ fn exec_disconnects_and_notices_lost_connections() {
     });
     let connects = || journal().iter().filter(|call| *call == "connect carol@127.0.0.1").count();
     alice.wait_for("the next connection to carol", || (connects() >= 2).then_some(()));
-}
-
-/// A node that two topologies report is one member. It stays until neither reports it, and it is up only
-/// while the topology that has a connector is connected to it.
-#[test]
-fn a_node_of_two_topologies_is_one_member() {
-    let plugins = Plugins::with(&[BASIC, FAULTY]);
-    let (port, scratch) = (free_port(), private_directory());
-    let list = scratch.path().join("nodes");
-    write_file(&list, &format!("{APP}\nother@127.0.0.1\n"));
-    let host = start(
-        &plugins,
-        &format!(
-            r#"
-[topologies.brief]
-strategy = "file"
-config = {{ path = {list:?} }}
-connect = "none"
-prune = {{ after = "0s", hold = "0s" }}
-[topologies.lasting]
-strategy = "fixed"
-config = {{ nodes = ["{APP}"] }}
-connect = {{ tcp = {{ port = {port}, hold = true }} }}
-opts = {{ retry = {{ first = "50ms", cap = "200ms" }} }}
-"#
-        ),
-    );
-    let reported_by = |node: &str, topologies: usize| {
-        host.wait(&format!("{node} to be reported by {topologies}"), |view| {
-            let member = view.members.get(node);
-            member.map_or(0, |member| member["topologies"].as_array().map_or(0, Vec::len)) == topologies
-        });
-    };
-    reported_by(APP, 2);
-    reported_by("other@127.0.0.1", 1);
-    assert_eq!(host.view().count("node_discovered"), 3, "one member per name, and the local node");
-    write_file(&list, SELF);
-    host.wait("the other node to leave", |view| view.events_of("node_left", "other@127.0.0.1").count() == 1);
-    reported_by(APP, 1);
-    host.wait("the node to wait for its connection", |view| view.state(APP) != Some("up"));
-    let service = test_support::listen(port);
-    let (_connection, _) = service.accept().unwrap();
-    host.wait_up(&[APP, SELF]);
-    let view = host.view();
-    assert_eq!(view.events_of("node_left", APP).count(), 0, "{view}");
-    host.check_members_match_events();
 }

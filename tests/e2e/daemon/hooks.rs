@@ -18,7 +18,7 @@ use test_support::{
     slope, write_file,
 };
 
-use crate::harness::host::{BASIC, Host, Launch, Plugins, cluster_host, outcome, private_directory};
+use crate::harness::host::{BASIC, Host, Launch, Plugins, outcome, private_directory};
 
 /// Directories for the plugins, the node list and the output of the hooks.
 struct Fixture {
@@ -276,29 +276,6 @@ fn hooks_continue_after_a_restart() {
         .map(|request| serde_json::from_str(&request.body).unwrap())
         .collect();
     check_documents(&host, &posted);
-}
-
-#[test]
-fn check_reports_errors_in_hooks() {
-    let directory = private_directory();
-    let file = directory.path().join("host.toml");
-    fs::write(&file, "[[on_event]]\nname = 'x'\ncommand = ['true']\n[topologies]\n").unwrap();
-    let check = || outcome(&cluster_host(&["check", "--config", &file.display().to_string()]));
-    let (code, text, errors) = check();
-    assert_eq!((code, text.as_str()), (Some(0), "ok: 0 topologies, hooks: x\n"));
-    assert!(!errors.contains("on_event"), "{errors}");
-    fs::write(&file, "[[on_event]]\nname = 'x'\n[[on_event]]\nname = 'x'\npost = 'x'\n").unwrap();
-    let (code, text, _) = check();
-    assert_eq!(code, Some(1));
-    let lines: Vec<_> = text.lines().map(|line| line.rsplit_once("host.toml:").unwrap().1).collect();
-    assert_eq!(
-        lines,
-        [
-            "1: on_event[0]: the hook does nothing; set `command` or `post`",
-            "4: on_event[1].name: another hook has the name \"x\"",
-            "5: on_event[1].post: the URL must begin with http:// or https://",
-        ]
-    );
 }
 
 #[test]

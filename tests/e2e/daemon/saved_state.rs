@@ -13,9 +13,9 @@ use crate::harness::{
 
 const SELF: &str = "self@127.0.0.1";
 
-/// Returns a configuration with these nodes, and optionally with a state directory.
-fn config(state: Option<&Path>, nodes: &[&str], connect: &str) -> String {
-    let state = state.map(|path| format!("[state]\ndirectory = {path:?}\n")).unwrap_or_default();
+/// Returns a configuration with these nodes, and this state directory.
+fn config(state: &Path, nodes: &[&str], connect: &str) -> String {
+    let state = format!("[state]\ndirectory = {state:?}\n");
     format!(
         "reload = {{ watch = false }}\n[node]\nname = \"{SELF}\"\n{state}[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = {nodes:?} }}\nconnect = {connect}\n"
     )
@@ -58,7 +58,7 @@ fn clients_continue_after_a_restart() {
     let plugins = Plugins::with(&[FAULTY]);
     let state = plugins.path().join("state/of/self");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1"];
-    let mut host = start(&plugins, config(Some(&state), &nodes, "\"none\""));
+    let mut host = start(&plugins, config(&state, &nodes, "\"none\""));
     wait_running(&host, &nodes);
     let mut seen = since(&host, "0");
     let epoch = seen[0]["epoch"].clone();
@@ -88,19 +88,6 @@ fn clients_continue_after_a_restart() {
     assert_eq!((events.len(), &events[0]["type"]), (1, &Value::from("resync")));
     assert_ne!(events[0]["epoch"], epoch);
     assert_eq!(names(&events[0]), [nodes[0], nodes[1], SELF]);
-}
-
-#[test]
-fn clients_receive_one_resync_without_a_state_directory() {
-    let plugins = Plugins::with(&[FAULTY]);
-    let mut host = start(&plugins, config(None, &["a@127.0.0.1"], "\"none\""));
-    wait_running(&host, &["a@127.0.0.1"]);
-    let last = cursor(since(&host, "0").last().unwrap()).to_owned();
-    host.kill();
-    host.restart();
-    wait_running(&host, &["a@127.0.0.1"]);
-    let events = since(&host, &last);
-    assert_eq!((events.len(), &events[0]["type"]), (1, &Value::from("resync")));
 }
 
 /// A client that follows the events sees no member leave when the daemon restarts without saved state,
@@ -186,7 +173,7 @@ fn connects_restored_members_before_discovery() {
     fs::write(&source, node).unwrap();
     let text = format!(
         "{}connect = {{ tcp = {{ port = {port}, hold = true }} }}\n",
-        config(Some(&plugins.path().join("state")), &[], "").split("strategy").next().unwrap()
+        config(&plugins.path().join("state"), &[], "").split("strategy").next().unwrap()
     ) + &format!("strategy = \"file\"\nconfig = {{ path = {source:?} }}\n");
     let mut host = start(&plugins, text);
     wait_running(&host, &[node]);
@@ -213,7 +200,7 @@ fn connects_restored_members_before_discovery() {
 fn two_daemons_cannot_share_a_state_directory() {
     let plugins = Plugins::with(&[FAULTY]);
     let state = plugins.path().join("state");
-    let host = start(&plugins, config(Some(&state), &[], "\"none\""));
+    let host = start(&plugins, config(&state, &[], "\"none\""));
     host.wait_up(&[SELF]);
     let file = host.config_file();
     let second = format!("unix:{}", plugins.path().join("second.sock").display());

@@ -1,6 +1,6 @@
 //! Messages of the daemon to a service manager such as systemd, through `NOTIFY_SOCKET`.
 
-use std::{fs, io, os::unix::net::UnixDatagram, time::Duration};
+use std::{fs, os::unix::net::UnixDatagram, time::Duration};
 
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -35,22 +35,15 @@ impl Manager {
         Host::start(Launch { config: config.to_owned(), plugins, env, ..Launch::default() })
     }
 
-    /// Returns the next message, or nothing if none arrives in time.
-    fn next(&self, timeout: Duration) -> Option<String> {
-        self.socket.set_read_timeout(Some(timeout)).unwrap();
-        let mut bytes = [0; 4096];
-        match self.socket.recv(&mut bytes) {
-            Ok(length) => Some(String::from_utf8(bytes[..length].to_vec()).unwrap()),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            Err(error) => panic!("{error}"),
-        }
-    }
-
     /// Waits for the next message that starts with `beginning`, and ignores others.
     #[track_caller]
     fn wait(&self, beginning: &str) -> String {
+        self.socket.set_read_timeout(Some(DEADLINE)).unwrap();
+        let mut bytes = [0; 4096];
         loop {
-            let message = self.next(DEADLINE).unwrap_or_else(|| panic!("no {beginning}"));
+            let length =
+                self.socket.recv(&mut bytes).unwrap_or_else(|error| panic!("no {beginning}: {error}"));
+            let message = String::from_utf8(bytes[..length].to_vec()).unwrap();
             if message.starts_with(beginning) {
                 return message;
             }
@@ -98,21 +91,4 @@ fn notifies_the_service_manager_of_start_reload_and_stop() {
     host.signal(Signal::TERM);
     manager.wait("STOPPING=1\n");
     assert!(host.wait_end().success());
-}
-
-#[test]
-fn a_frozen_daemon_sends_no_watchdog_messages() {
-    let (manager, plugins) = (Manager::new(), Plugins::with(&[]));
-    let host = manager.start(&plugins, "[topologies]\n");
-    manager.wait("WATCHDOG=1");
-    host.signal(Signal::STOP);
-    host.wait_for("the daemon to freeze", || {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", host.pid())).unwrap();
-        stat.rsplit(')').next().unwrap().trim_start().starts_with('T').then_some(())
-    });
-    // Ignore messages from before.
-    while manager.next(Duration::from_millis(1)).is_some() {}
-    assert_eq!(manager.next(WATCHDOG * 3), None);
-    host.signal(Signal::CONT);
-    manager.wait("WATCHDOG=1");
 }

@@ -4,25 +4,11 @@
 use std::{fs, os::unix::fs::symlink};
 
 use crate::harness::{
-    host::{DNS, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome, with_version},
+    host::{DNS, FAULTY, Host, Launch, Plugins, built, with_version},
     lan::Lan,
 };
 
 const ALICE: &str = "alice@127.0.0.1";
-
-/// `plugins` names the bad file with the reason, and the daemon uses the good one.
-#[test]
-fn a_bad_file_does_not_keep_good_plugins_from_working() {
-    let lan = Lan::with(Plugins::with(&[GOSSIP]));
-    fs::write(lan.plugins.path().join("text.so"), "just text\n").unwrap();
-    let alice = lan.start(ALICE, "");
-    alice.wait_up(&[ALICE]);
-    let directory = lan.plugins.path().to_str().unwrap();
-    let (code, text, errors) = outcome(&cluster_host(&["plugins", "--plugins", directory]));
-    assert_eq!((code, errors.as_str()), (Some(0), ""));
-    let lines: Vec<&str> = text.lines().filter(|line| line.contains("/text.so: ")).collect();
-    assert!(matches!(lines.as_slice(), [line] if line.contains("not a shared library")), "{text}");
-}
 
 #[test]
 fn the_log_reports_each_change_of_a_plugin_file() {

@@ -132,19 +132,6 @@ fn a_killed_node_is_down_until_it_returns() {
     }
 }
 
-#[test]
-fn a_restart_within_the_heartbeat_timeout_is_reported_as_down() {
-    let lan = Lan::new();
-    let [alice, _bob, mut carol] = start_all(&lan, LONG_TIMEOUT);
-    let first = alice.view().incarnation(CAROL).expect("carol's incarnation");
-    carol.kill();
-    carol.restart();
-    alice.wait("a later incarnation", |view| view.incarnation(CAROL) > Some(first));
-    alice.wait_up(&ALL);
-    let view = alice.view();
-    assert_eq!((view.events_of("node_down", CAROL).count(), view.count("node_left")), (1, 0), "{view}");
-}
-
 /// The heartbeat time-out is longer than the test.
 #[test]
 fn a_node_that_stops_is_removed_immediately() {

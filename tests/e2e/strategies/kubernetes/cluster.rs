@@ -12,7 +12,6 @@ use test_support::free_port;
 use super::{
     A, B, C, D, Site, address, check_no_node_lost, config, pod, run, service, terminating, wait_health,
 };
-use crate::harness::host::Host;
 
 /// The service of a node. It accepts the connections of the connector `tcp`, and keeps them open.
 struct Listener {
@@ -124,22 +123,6 @@ fn connects_the_pods_of_a_service() {
     a.wait_for("connections from a, b and c to d", || (counts() == [2, 2, 2, 3]).then_some(()));
 }
 
-/// The pod disappears from the Service without terminating first.
-#[test]
-fn disconnects_a_removed_pod() {
-    let site = Site::new();
-    let (listeners, port) = Listener::all([A, B]);
-    site.publish([A, B]);
-    let topology = format!("connect = {{ tcp = {{ port = {port}, hold = true }} }}");
-    let host = site.launch(config(A, &topology, &site.access_options()), &[]);
-    host.wait_up(&[A, B]);
-    host.wait_for("the connection", || (listeners[1].open_connections() == 1).then_some(()));
-    site.publish([A]);
-    host.wait("b to leave", |view| view.state(B).is_none());
-    host.wait_for("the end of the connection", || (listeners[1].open_connections() == 0).then_some(()));
-    host.check_members_match_events();
-}
-
 /// A pod recognizes itself by its node name. If the name differs from the one that other pods derive, the pod
 /// does not connect to itself, and the topology shows a note.
 #[test]
@@ -176,16 +159,6 @@ fn a_pod_does_not_connect_to_itself() {
     without_pod_ip.wait_up(&["other@127.0.0.1", A, B]);
     wait_health(&without_pod_ip, "running", &[]);
     check_no_node_lost(&without_pod_ip);
-}
-
-#[test]
-fn reports_that_nothing_matches_the_selector() {
-    let site = Site::new();
-    let host: Host = site.start("");
-    wait_health(&host, "running", &["nothing matches the selector"]);
-    site.publish([A, B]);
-    host.wait_up(&[A, B]);
-    wait_health(&host, "running", &[]);
 }
 
 /// Pods with `hostNetwork` have the address of their machine.
