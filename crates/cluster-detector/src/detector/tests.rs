@@ -10,7 +10,9 @@ use cluster_core::{Liveness, Node, PortState};
 use super::*;
 use crate::{
     datagram::PeerAddress,
-    message::{Ack, Alert, Body, Description, ITEMS_MAX, Message, Ping, ProbeResult, Revision},
+    message::{
+        Ack, Alert, Body, Departure, Description, ITEMS_MAX, Message, Opinion, Ping, ProbeResult, Revision,
+    },
     options::Options,
     output::Output,
     peer::PeerRank,
@@ -153,6 +155,22 @@ fn repeated_lists_of_dead_peers_start_few_probes() {
         receive(&mut detector, 1, Body::DeadPeers(ids.to_vec()), now);
     }
     assert!((1..=10).contains(&detector.probing.ids().count()), "{}", detector.probing.ids().count());
+}
+
+#[test]
+fn a_witness_only_starts_an_inquiry_with_the_departure_of_a_silent_peer() {
+    for is_silent in [true, false] {
+        let (mut detector, began) = cluster(3);
+        let now = began + Duration::from_secs(1);
+        if is_silent {
+            detector.declare(id(2), ProbeResult { liveness: Liveness::Unreachable, incarnation: None }, now);
+        }
+
+        let opinion =
+            Opinion { target: id(2), result: None, departure: Some(Departure { incarnation: None }) };
+        detector.handle_witnessed_departures(id(1), &[opinion], now, now);
+        assert_eq!(detector.leaving.is_inquiring(), is_silent);
+    }
 }
 
 #[test]

@@ -46,3 +46,23 @@ impl Pauses {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_sign_of_a_pause_is_enough_to_wait() {
+        let (node, now) = (NodeName::try_new("a@h").unwrap(), Instant::now());
+        let later = |milliseconds| now + Duration::from_millis(milliseconds);
+        let mut suspecting = Pauses::default();
+        suspecting.set_suspect(&node, true);
+        let resumed = Pauses { local_resumed_at: Some(now), ..Pauses::default() };
+
+        assert_eq!(Pauses::default().wait(&node, now, later(10)), Duration::ZERO);
+        assert_eq!(Pauses::default().wait(&node, now, later(500)), SETTLE, "a slow answer");
+        assert_eq!(suspecting.wait(&node, now, later(10)), SETTLE);
+        assert_eq!(resumed.wait(&node, now, later(10)), SETTLE);
+        assert_eq!(resumed.wait(&node, later(2_000), later(2_010)), Duration::ZERO);
+    }
+}

@@ -229,3 +229,27 @@ fn is_version_1(certificate: &Certificate) -> bool {
 fn has_extension(certificate: &Certificate, id: ObjectIdentifier) -> bool {
     certificate.tbs_certificate.extensions.iter().flatten().any(|extension| extension.extn_id == id)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rustls::pki_types::pem::PemObject as _;
+    use test_support::server::Authority;
+
+    use super::*;
+
+    #[test]
+    fn a_trusted_certificate_is_only_accepted_while_it_is_valid() {
+        // It's valid from 1975 to 4096.
+        let certificate = CertificateDer::from_pem_slice(Authority::generate().pem().as_bytes()).unwrap();
+        let verifier = LenientVerifier::any_name(vec![certificate.clone()]);
+        let name = ServerName::try_from("db").unwrap();
+
+        let accepted = [1971, 2030, 4200].map(|year| {
+            let now = UnixTime::since_unix_epoch(Duration::from_hours((year - 1970) * 365 * 24));
+            verifier.verify_server_cert(&certificate, &[], &name, &[], now).is_ok()
+        });
+        assert_eq!(accepted, [false, true, false]);
+    }
+}
