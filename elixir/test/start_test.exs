@@ -208,6 +208,7 @@ defmodule StartTest do
   end
 
   @tag :tmp_dir
+  @tag :dynamic
   test "options that a third party's plugin rejects fail the start", %{tmp_dir: directory} do
     source = System.fetch_env!("GUIDE_SOURCE")
     plugin = Path.join(System.tmp_dir!(), "third-party/libstrategy_c.so")
