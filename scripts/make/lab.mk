@@ -2,7 +2,14 @@
 # rule lab-NAME, and `make lab` lists the descriptions of those rules, including the ones in the other files.
 
 LAB := python3 -B -m tests.lab
-DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET)/debug/deps"
+DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET)/debug-plugins"
+
+# Cargo puts the plugins next to its procedural macros. A daemon that has to examine all those files can take so long to
+# restart that the others report it as down.
+.PHONY: debug-plugins
+debug-plugins: debug
+	mkdir -p "$(TARGET)/debug-plugins"
+	install --compare --mode=644 "$(TARGET)"/debug/deps/libstrategy_{gossip,epmd,dns,k8s,postgres,basic}.so "$(TARGET)/debug-plugins/"
 
 define LIST_SUITES
 echo 'Run a suite with `make lab SUITE=NAME`, or several with SUITE="NAME NAME". Those in tests/lab take OPTIONS=--help.'; \
@@ -33,11 +40,11 @@ lab-failover: debug setup-real #: Erlang's failover when a source drops a node, 
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).failover $(OPTIONS)
 
 .PHONY: lab-fixed-servers
-lab-fixed-servers: debug setup-real #: HAProxy with our DNS, next to a fixed server list. Needs micromamba
+lab-fixed-servers: debug-plugins setup-real #: HAProxy with our DNS, next to a fixed server list. Needs micromamba
 	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers $(DEBUG_BUILD) $(OPTIONS)
 
 .PHONY: lab-languages
-lab-languages: debug setup-tests #: Elixir, Rust and Python services in one cluster, installed from git as in the guide. Needs Prometheus
+lab-languages: debug-plugins setup-tests #: Elixir, Rust and Python services in one cluster, installed from git as in the guide. Needs Prometheus
 	scripts/setup/tests.sh languages
 	cd examples/languages/rust && rustfmt --check --edition 2024 src/main.rs
 	$(WITH) namespaces ip nft python3 erlang elixir -- $(LAB).languages $(DEBUG_BUILD) --directory "$(TARGET)/languages" $(OPTIONS)
@@ -54,11 +61,11 @@ library-build:
 	$(CARGO) build --manifest-path examples/Cargo.toml --target-dir "$(TARGET)/library"
 
 .PHONY: lab-load
-lab-load: debug setup-tests #: A daemon with 5,000 members, whose clients must not delay its failure detector
+lab-load: debug-plugins setup-tests #: A daemon with 5,000 members, whose clients must not delay its failure detector
 	$(WITH) namespaces ip python3 -- $(LAB).load $(DEBUG_BUILD) $(OPTIONS)
 
 .PHONY: lab-machines
-lab-machines: debug setup-tests #: The guides, on three machines with a real systemd. Needs root and Debian 12
+lab-machines: debug-plugins setup-tests #: The guides, on three machines with a real systemd. Needs root and Debian 12
 	scripts/setup/tests.sh machines
 	$(WITH) root ip python3 -- $(LAB).machines $(DEBUG_BUILD) --packages "$(TARGET)/machines" $(OPTIONS)
 
@@ -68,11 +75,11 @@ lab-netsplits: debug setup-real #: `disconnect_after` with real Erlang nodes und
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).netsplits $(OPTIONS)
 
 .PHONY: lab-networks
-lab-networks: debug setup-test-all #: The failure detector and gossip under the faults of real networks
+lab-networks: debug-plugins setup-test-all #: The failure detector and gossip under the faults of real networks
 	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector $(DEBUG_BUILD) $(OPTIONS)
 
 .PHONY: lab-pods
-lab-pods: debug setup-real #: deploy/kubernetes on a real control plane, through rollouts and power losses. Needs micromamba
+lab-pods: debug-plugins setup-real #: deploy/kubernetes on a real control plane, through rollouts and power losses. Needs micromamba
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh \
 	    $(LAB).pods $(DEBUG_BUILD) --bundle "$(DEBUG_BUNDLE)" --directory "$(TARGET)/pods" $(OPTIONS)
 
@@ -82,7 +89,7 @@ lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable name
 	    $(LAB).stable_names --program "$(TARGET)/debug/cluster-host-bare" $(OPTIONS)
 
 .PHONY: lab-state
-lab-state: debug setup-tests #: The state directory on slow disks, and through crashes
+lab-state: debug-plugins setup-tests #: The state directory on slow disks, and through crashes
 	$(WITH) namespaces ip python3 -- $(LAB).state $(DEBUG_BUILD) $(OPTIONS)
 
 # The old version: the last release's tag, unless you name a commit.
