@@ -16,8 +16,8 @@ use cluster_core::{
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{
-    AddressProblem, Counters, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, RequestedServices, SECRET_CHANGE_HELP,
-    UNWATCHED_HELP,
+    AddressProblem, Counters, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, ONLY_TCP_HELP, RequestedServices,
+    SECRET_CHANGE_HELP, UNWATCHED_HELP,
 };
 use semver::Version;
 
@@ -253,6 +253,11 @@ impl Checks {
                 format!("only reachable through other members: {relayed}"),
                 "allow the failure detector's port between all machines; 'cluster-host doctor' tests each path",
             ));
+        }
+
+        let without_udp = few(counters.members_without_udp().iter().filter(|name| matters(name)));
+        if !without_udp.is_empty() {
+            self.add(Check::warn("members", format!("only reachable by TCP: {without_udp}"), ONLY_TCP_HELP));
         }
 
         let mut by_problem: BTreeMap<AddressProblem, Vec<NodeName>> = BTreeMap::new();

@@ -38,6 +38,7 @@ pub struct Counters {
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
     pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
+    pub(crate) members_without_udp: Mutex<BTreeSet<NodeName>>,
     pub(crate) misaddressed_members: Mutex<BTreeMap<NodeName, AddressProblem>>,
     pub(crate) lost_after_secret_change: Mutex<BTreeSet<NodeName>>,
     pub(crate) old_daemons: Mutex<BTreeSet<String>>,
@@ -60,6 +61,7 @@ impl Default for Counters {
             old_daemons: Mutex::default(),
             name_conflicts: Mutex::default(),
             relayed_members: Mutex::default(),
+            members_without_udp: Mutex::default(),
             lost_after_secret_change: Mutex::default(),
             misaddressed_members: Mutex::default(),
         }
@@ -90,6 +92,11 @@ impl Counters {
     /// Returns the members that have lastingly answered only through others.
     pub fn relayed_members(&self) -> BTreeSet<NodeName> {
         self.relayed_members.lock().clone()
+    }
+
+    /// Returns the members that only answer over TCP.
+    pub fn members_without_udp(&self) -> BTreeSet<NodeName> {
+        self.members_without_udp.lock().clone()
     }
 
     /// Returns the members whose daemons answer, but whose endpoints probably don't lead to them.

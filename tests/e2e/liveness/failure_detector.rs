@@ -436,6 +436,8 @@ fn long_without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_no
                 wait_state(slice::from_ref(host), node, "up", "");
             }
             host.wait_for("the warning", || host.log().contains("node answers only by TCP").then_some(()));
+            let status = outcome(&host.cli("status")).1;
+            assert!(status.contains("only reachable by TCP: n"), "{status}");
             let view = host.view();
             assert_eq!((view.count("node_down"), view.state(&nodes[5])), (0, Some("discovered")), "{view}");
         }

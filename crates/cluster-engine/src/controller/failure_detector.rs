@@ -88,8 +88,6 @@ pub(super) struct FailureDetector {
     refresh_at: Instant,
     /// When we last discarded the queued datagrams.
     discarded_at: Option<Instant>,
-    /// Members that only answered over TCP at the last refresh.
-    without_udp: BTreeSet<NodeName>,
     /// Unwatched members. Each has the time its warning is due, or `None` once it's logged.
     unwatched: BTreeMap<NodeName, Option<Instant>>,
     /// Addresses whose unsupported version we have already logged.
@@ -132,7 +130,6 @@ impl FailureDetector {
             subnets: Vec::new(),
             refresh_at: now + REFRESH_INTERVAL,
             discarded_at: None,
-            without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
             counters,
@@ -501,13 +498,13 @@ impl FailureDetector {
         }
 
         let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
-        for node in without_udp.difference(&self.without_udp) {
+        let logged = std::mem::replace(&mut *self.counters.members_without_udp.lock(), without_udp.clone());
+        for node in without_udp.difference(&logged) {
             warn!(%node, help = ONLY_TCP_HELP, "node answers only by TCP");
         }
-        for node in self.without_udp.difference(&without_udp).filter(|node| detector.is_alive(node)) {
+        for node in logged.difference(&without_udp).filter(|node| detector.is_alive(node)) {
             info!(%node, "node answers by UDP again");
         }
-        self.without_udp = without_udp;
     }
 
     /// Shows the members whose endpoints probably don't lead to them, and logs the new ones.
