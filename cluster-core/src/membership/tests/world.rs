@@ -295,9 +295,12 @@ impl World {
 
     fn report(&mut self, name: &str, report: Report) {
         // A refused list is a failure, so it does put off the removal of missing nodes.
+        // An oversized one also ends the wait for the source, and with it, what was saved about the local node.
+        let awaits_local = self.membership.saved_listing.is_some();
         let members = |membership: &Membership| {
             let members = membership.snapshot().members;
-            Vec::from_iter(members.values().map(|it| {
+            let compared = members.values().filter(|it| !(awaits_local && membership.is_local(&it.name)));
+            Vec::from_iter(compared.map(|it| {
                 (it.name.clone(), it.state, it.incarnation, it.addresses.clone(), it.attributes.clone())
             }))
         };
