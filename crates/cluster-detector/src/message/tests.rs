@@ -96,7 +96,7 @@ fn messages_have_the_bytes_of_the_last_release() {
     let topologies = Some(vec![TopologyTag::of("lan")]);
     let tagged = Description { topologies, ..Description::new(node.clone(), false) };
     let services = vec![Service(node.clone())];
-    let services = Body::Services { digest: Service::version(&node), services };
+    let services = Body::Services { digest: Service::version(&node), services, daemon: None };
     let with_services = Description::new(node.clone().with_services_digest(0xabc), true);
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
@@ -152,7 +152,7 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("members", Body::Members(members)),
         ("members.page", Body::Members(page)),
         ("description.services", Body::Description(with_services)),
-        ("services_request", Body::ServicesRequest),
+        ("services_request", Body::ServicesRequest { daemon: None }),
         ("services", services),
     ];
     let message = |body| Message::new(sender, incarnation, revision, body);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::{Node, NodeName};
 
-use crate::message::{Body, Service};
+use crate::message::{Body, NodeId, Service};
 
 /// The most services that a daemon can have.
 pub const SERVICES_MAX: usize = 256;
@@ -51,13 +51,17 @@ impl ServiceList {
         gone.map(|node| node.clone().with_left()).chain(changed.cloned()).collect()
     }
 
-    /// Returns the messages that carry the whole list.
-    pub(super) fn pages(&self) -> Vec<Body> {
-        self.pages_with(self.nodes.values().cloned())
+    /// Returns the messages that carry the whole list. They name its `daemon`, unless that sends them itself.
+    pub(super) fn pages(&self, daemon: Option<NodeId>) -> Vec<Body> {
+        self.pages_with(self.nodes.values().cloned(), daemon)
     }
 
     /// Splits some services into messages that each fit in a datagram, and that have this list's digest.
-    pub(super) fn pages_with(&self, nodes: impl IntoIterator<Item = Node>) -> Vec<Body> {
+    pub(super) fn pages_with(
+        &self,
+        nodes: impl IntoIterator<Item = Node>,
+        daemon: Option<NodeId>,
+    ) -> Vec<Body> {
         let mut pages: Vec<Vec<Service>> = Vec::new();
         let mut room = 0;
         for service in nodes.into_iter().map(Service) {
@@ -71,7 +75,7 @@ impl ServiceList {
             }
             room = room.saturating_sub(bytes);
         }
-        pages.into_iter().map(|services| Body::Services { digest: self.digest, services }).collect()
+        pages.into_iter().map(|services| Body::Services { digest: self.digest, services, daemon }).collect()
     }
 
     fn with_changes(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
@@ -115,7 +119,7 @@ impl IncomingPages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DATAGRAM_BYTES_MAX, DESCRIPTION_BYTES_MAX, Message, NodeId, Sessions, message::Revision};
+    use crate::{DATAGRAM_BYTES_MAX, DESCRIPTION_BYTES_MAX, Message, Sessions, message::Revision};
 
     fn service(index: usize, bytes: usize) -> Node {
         Node::try_new(&format!("s{index}@h")).unwrap().attribute("k", &"x".repeat(bytes))
@@ -123,7 +127,7 @@ mod tests {
 
     fn receive(incoming: &mut IncomingPages, pages: &[Body]) {
         for page in pages {
-            let Body::Services { digest, services } = page else { panic!("{page:?}") };
+            let Body::Services { digest, services, .. } = page else { panic!("{page:?}") };
             incoming.add(*digest, services);
         }
     }
@@ -133,7 +137,7 @@ mod tests {
         for bytes in [0, 1, 17, 100, 330, 510, DESCRIPTION_BYTES_MAX] {
             let failing =
                 |index| service(index, bytes).with_incarnation(u64::MAX).with_failure(&"x".repeat(bytes));
-            for page in ServiceList::new((0..SERVICES_MAX).map(failing)).pages() {
+            for page in ServiceList::new((0..SERVICES_MAX).map(failing)).pages(Some(NodeId(u64::MAX))) {
                 let revision = Revision { run: u32::MAX, number: u32::MAX };
                 let message = Message::new(NodeId(u64::MAX), Some(u64::MAX), revision, page);
                 assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX, "{bytes}");
@@ -144,7 +148,7 @@ mod tests {
     #[test]
     fn a_list_only_counts_once_all_its_pages_have_arrived_in_any_order() {
         let list = ServiceList::new((0..30).map(|index| service(index, 100)));
-        let pages = list.pages();
+        let pages = list.pages(None);
         let mut incoming = IncomingPages::default();
 
         receive(&mut incoming, &pages[1..]);
@@ -160,12 +164,12 @@ mod tests {
         let third = ServiceList::new([service(2, 5), service(3, 0)]);
         let mut incoming = IncomingPages::default();
 
-        receive(&mut incoming, &third.pages_with(third.changes_since(&second)));
+        receive(&mut incoming, &third.pages_with(third.changes_since(&second), None));
         assert!(incoming.take_list(&first, third.digest()).is_none());
         assert_eq!(incoming.take_list(&second, third.digest()).unwrap().nodes, third.nodes);
 
         // The whole list replaces any other.
-        receive(&mut incoming, &third.pages());
+        receive(&mut incoming, &third.pages(None));
         assert_eq!(incoming.take_list(&first, third.digest()).unwrap().nodes, third.nodes);
     }
 
@@ -173,7 +177,7 @@ mod tests {
     fn a_list_beyond_the_limit_is_refused() {
         let list = ServiceList::new((0..=SERVICES_MAX).map(|index| service(index, 0)));
         let mut incoming = IncomingPages::default();
-        receive(&mut incoming, &list.pages());
+        receive(&mut incoming, &list.pages(None));
         assert!(incoming.take_list(&ServiceList::default(), list.digest()).is_none());
     }
 }
