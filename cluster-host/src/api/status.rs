@@ -243,8 +243,9 @@ impl Checks {
 
     /// Warns about the members that this machine's clients may not reach, unless they have no use for them.
     fn add_paths(&mut self, counters: &Counters, requested: &RequestedServices, snapshot: &Snapshot) {
-        let matters =
-            |name: &NodeName| snapshot.members.get(name).is_some_and(|member| requested.covers(member));
+        // This reads all members, so it only runs if there is a problem.
+        let needed = LazyCell::new(|| requested.needed(snapshot.members.values().map(AsRef::as_ref)));
+        let matters = |name: &NodeName| needed.contains(name);
 
         let relayed = few(counters.relayed_members().iter().filter(|name| matters(name)));
         if !relayed.is_empty() {

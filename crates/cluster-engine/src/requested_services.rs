@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_core::{Instances, Member, Snapshot};
+use cluster_core::{Instances, Member, NodeName, Snapshot};
 
 /// How many services are remembered, since a DNS client can ask for any number of names.
 const SERVICES_MAX: usize = 256;
@@ -28,6 +28,12 @@ impl RequestedServices {
             }
             Self::Named(_) | Self::None | Self::Any => true,
         }
+    }
+
+    /// Returns the members that clients need a path to: the covered ones, and the daemons that run them.
+    pub fn needed<'a>(&self, members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<NodeName> {
+        let covered = members.into_iter().filter(|member| self.covers(member));
+        covered.flat_map(|member| [Some(member.name.clone()), member.daemon_node()]).flatten().collect()
     }
 
     /// Leaves out the services that no member has, so that a misspelled name doesn't silence every warning.

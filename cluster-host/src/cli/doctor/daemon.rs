@@ -120,8 +120,9 @@ impl Daemon {
         {
             daemon.check_neighbor_table(report);
             let requested = RequestedServices::Named(requested_services.into_iter().collect());
+            let needed = requested.needed(daemon.members.iter().map(AsRef::as_ref));
             let cluster = &loaded.config.cluster;
-            failure_detector::check(detector, cluster, local, &daemon.explanations, &requested, report).await;
+            failure_detector::check(detector, cluster, local, &daemon.explanations, &needed, report).await;
         }
         Ok(daemon)
     }

@@ -1,12 +1,15 @@
 //! Checks the failure detector by testing UDP and TCP to each member and back, and names one likely cause per member.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport, advertised_address};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
-use libcluster_engine::{RequestedServices, UNSUPPORTED_HELP, test_paths};
+use libcluster_engine::{UNSUPPORTED_HELP, test_paths};
 
 use super::{
     report::{Phase, Report},
@@ -67,7 +70,7 @@ pub(super) async fn check(
     cluster: &str,
     local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
-    requested: &RequestedServices,
+    needed: &BTreeSet<NodeName>,
     report: &mut Report,
 ) {
     // The daemon may be using a NAT mapping instead of the advertised address, but that address has to work too.
@@ -107,7 +110,7 @@ pub(super) async fn check(
             }
         };
         // The member is alive, and nobody here needs a path to it.
-        let is_unused = known.member.as_ref().is_some_and(|member| !requested.covers(member));
+        let is_unused = known.member.is_some() && !needed.contains(name);
         if cause == Some(Cause::WrongAddress) && is_unused {
             continue;
         }

@@ -87,6 +87,24 @@ fn long_status_warns_about_a_firewall_that_the_seed_hides_as_with_a_list() {
     });
 }
 
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_status_warns_about_a_firewall_before_the_daemon_of_a_requested_service() {
+    lab::run(3, |lab| {
+        let plugins = Plugins::with(&[]);
+        let mut site = Site { lab, plugins: &plugins, has_seeds: true, nodes: Vec::new() };
+        for (machine, other) in [(2, 3), (3, 2)] {
+            lab.filter(machine, &format!("ip saddr {} drop", site.address(other)));
+        }
+
+        let _seed = site.start(1, Some("web"));
+        let _database = site.launch(2, vec!["services.db.port = 5432".to_owned()]);
+        let client = site.start(3, Some("web"));
+        site.expect(&client, "ready, web: 1 3, db: 2, absent: NXDomain");
+        wait_status(&client.host, &["only reachable through other members: cluster-host@"]);
+    });
+}
+
 fn with_seeds_and_with_a_list(lab: &Lab, case: impl Fn(&mut Site<'_>) + Sync) {
     let plugins = Plugins::with(&[BASIC]);
     let case = &case;
@@ -105,17 +123,20 @@ fn with_seeds_and_with_a_list(lab: &Lab, case: impl Fn(&mut Site<'_>) + Sync) {
 impl Site<'_> {
     /// Starts a service's daemon, or a watcher.
     fn start(&mut self, machine: usize, service: Option<&str>) -> Daemon {
-        let mut lines = vec![
-            CLUSTER.to_owned(),
-            "secret = 'the secret of the tests'".to_owned(),
-            "ready.require_peer = true".to_owned(),
-        ];
+        let mut lines = Vec::new();
         if let Some(service) = service {
             self.nodes.push(format!("{service}@{}", self.address(machine)));
             lines.push(format!("node.service = '{service}'"));
             lines.push(format!("state.directory = '/run/state-{}-{service}'", self.host(machine)));
         }
+        self.launch(machine, lines)
+    }
 
+    /// Starts a daemon that has these lines in its config, besides the common ones.
+    fn launch(&self, machine: usize, mut lines: Vec<String>) -> Daemon {
+        lines.push(CLUSTER.to_owned());
+        lines.push("secret = 'the secret of the tests'".to_owned());
+        lines.push("ready.require_peer = true".to_owned());
         if self.has_seeds {
             lines.push(format!("seeds = ['{}']", self.address(1)));
         } else {
