@@ -232,7 +232,8 @@ def use_stable_names(machines):
                 "cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2"
             )
             machine.wait_for(
-                "curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'"
+                "curl --silent 127.0.0.1:8222/jsz | tee /dev/stderr"
+                " | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'"
             )
             machine.wait_for("test $(etcdctl member list | grep -c 'started.*node.cluster.internal') = 3")
 
