@@ -28,7 +28,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
       - name: cluster-host
-        image: registry.example/cluster-host:0.3.0
+        image: registry.example/cluster-host:0.4.0
         args: [--probe-listen, "[::]:4445"]
         env:
         - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

@@ -9,7 +9,7 @@ spec:
     spec:
       initContainers:
       - name: cluster-host
-        image: registry.example/cluster-host:0.3.0
+        image: registry.example/cluster-host:0.4.0
         # This makes it a sidecar: it starts before the application, and stops after it.
         restartPolicy: Always
         args: [--probe-listen, "[::]:4445"]

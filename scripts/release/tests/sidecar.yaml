@@ -54,7 +54,7 @@ spec:
       serviceAccountName: shop
       initContainers:
       - name: cluster-host
-        image: registry.example/cluster-host:0.3.0
+        image: registry.example/cluster-host:0.4.0
         restartPolicy: Always           # a sidecar: it starts before the application, and ends after it
         env: &names
         - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

@@ -28,7 +28,7 @@ class Registry:
     def __init__(self, options):
         self.directory = options.directory
         self.images = {
-            "cluster-host:0.3.0": self.build_daemon(options.program, options.plugins),
+            "cluster-host:0.4.0": self.build_daemon(options.program, options.plugins),
             "web:1.0.0": python_image([PYTHON, "-BS", "/app/web.py"]),
             "client:1.0.0": python_image(["sleep", "infinity"]),
         }
