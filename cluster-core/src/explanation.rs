@@ -34,7 +34,7 @@ pub struct Explanation {
     pub failure_detector_address: Option<SocketAddr>,
     /// Whether the daemon answers the failure detector only by TCP, because UDP does not pass.
     pub answers_only_by_tcp: bool,
-    /// Version of the member's daemon and of its protocol, such as `0.1.0 with protocol 3`; null without a handshake.
+    /// Version of the member's daemon and of its protocol, such as `0.4.0 with protocol 4`; null without a handshake.
     pub daemon_version: Option<String>,
     /// Whether that daemon and the local one have no protocol version in common.
     pub is_version_unsupported: bool,

@@ -122,7 +122,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The local node {{ with $labels.node }}{{ . }} {{ end }}at {{ $labels.instance }} is not up"
+          summary: "The local node {{ $labels.node }} at {{ $labels.instance }} is not up"
           description: >-
             cluster-host works, but this node fails its health check, is drained, or is not attached because it has another
             name or cookie. cluster-host status prints the reason.
@@ -140,17 +140,6 @@ groups:
           description: >-
             cluster-host ready prints the reason. If no node is ready, they may wait for each other: cluster-host check warns
             about this.
-
-      - alert: ClusterOldDaemon
-        expr: cluster_old_daemons{job="cluster-host"} > 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $value }} daemons are too old to see the services at {{ $labels.instance }}"
-          description: >-
-            Their machines send no requests to these services. cluster-host status names the daemons. Upgrade them to 0.2
-            or later, or roll this machine back.
 
       - alert: ClusterRestarts
         expr: increase(cluster_restarts_total{job="cluster-host"}[15m]) > 3

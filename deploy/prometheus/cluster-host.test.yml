@@ -93,7 +93,7 @@ tests:
         values: "3x30"
       - series: 'cluster_topology_members_missing{job="cluster-host",instance="a",topology="office"}'
         values: "0x10 3x20"
-      - series: 'cluster_local_node_up{job="cluster-host",instance="a"}'
+      - series: 'cluster_local_node_up{job="cluster-host",instance="a",node="web@a"}'
         values: "1x10 0x20"
       - series: 'cluster_ready{job="cluster-host",instance="a"}'
         values: "0x30"
@@ -163,7 +163,7 @@ tests:
           - labels: '{alertname="ClusterStateNotSaved"}'
             value: 1
 
-  # a has a held service and a failed one. Only b's own node is held. c is held, and too old for the label `node`.
+  # a has a held service and a failed one. Only b's own node is held.
   - interval: 1m
     input_series:
       - { series: 'cluster_local_node_up{job="cluster-host",instance="a",node="cluster-host@a"}', values: "1x20" }
@@ -178,9 +178,6 @@ tests:
       - { series: 'cluster_local_node_up{job="cluster-host",instance="b",node="web@b"}', values: "1x20" }
       - { series: 'cluster_local_node_held{job="cluster-host",instance="b",node="web@b"}', values: "0x20" }
       - { series: 'cluster_ready{job="cluster-host",instance="b",node="shop@b"}', values: "0x20" }
-      - { series: 'cluster_local_node_up{job="cluster-host",instance="c"}', values: "0x20" }
-      - { series: 'cluster_local_node_held{job="cluster-host",instance="c"}', values: "1x20" }
-      - { series: 'cluster_ready{job="cluster-host",instance="c"}', values: "0x20" }
     alert_rule_test:
       - eval_time: 15m
         alertname: ClusterLocalNodeDown
@@ -196,20 +193,6 @@ tests:
         eval_time: 15m
         exp_samples:
           - { labels: '{instance="a"}', value: 1 }
-
-  # Two old daemons, which are upgraded after ten minutes.
-  - interval: 1m
-    input_series:
-      - { series: 'cluster_old_daemons{job="cluster-host",instance="a"}', values: "2x10 0x10" }
-      - { series: 'cluster_old_daemons{job="cluster-host",instance="b"}', values: "0x20" }
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="ClusterOldDaemon",alertstate="firing"})
-        eval_time: 2m
-        exp_samples:
-          - { labels: '{instance="a"}', value: 1 }
-      - expr: count(ALERTS{alertname="ClusterOldDaemon",alertstate="firing"})
-        eval_time: 12m
-        exp_samples: []
 
   # A service that fails, one whose instances leave, and one that only an isolated daemon has lost.
   - interval: 1m

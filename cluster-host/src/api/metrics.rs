@@ -141,11 +141,6 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
         nodes().map(|(labels, node)| (labels, node.is_up())),
     );
     metrics.single_gauge(
-        "cluster_old_daemons",
-        "Daemons that answer, but are too old to see this daemon's services.",
-        float(backend.counters().engine.old_daemons().len() as u64),
-    );
-    metrics.single_gauge(
         "cluster_isolated",
         "1 if other members answered before, none does now, and the last one did not leave.",
         snapshot.is_isolated,

@@ -16,8 +16,8 @@ use cluster_core::{
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{
-    AddressProblem, Counters, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, ONLY_TCP_HELP, RequestedServices,
-    SECRET_CHANGE_HELP, UNWATCHED_HELP,
+    AddressProblem, Counters, NAME_CONFLICT_HELP, ONLY_TCP_HELP, RequestedServices, SECRET_CHANGE_HELP,
+    UNWATCHED_HELP,
 };
 use semver::Version;
 
@@ -219,12 +219,6 @@ impl Checks {
         let conflicts = backend.counters().engine.name_conflicts();
         for conflict in conflicts {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
-        }
-
-        let old_daemons = few(backend.counters().engine.old_daemons());
-        if !old_daemons.is_empty() {
-            let details = format!("too old to see this machine's services: {old_daemons}");
-            self.add(Check::fail("old daemons", details, OLD_DAEMON_HELP));
         }
 
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {

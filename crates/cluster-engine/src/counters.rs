@@ -41,7 +41,6 @@ pub struct Counters {
     pub(crate) members_without_udp: Mutex<BTreeSet<NodeName>>,
     pub(crate) misaddressed_members: Mutex<BTreeMap<NodeName, AddressProblem>>,
     pub(crate) lost_after_secret_change: Mutex<BTreeSet<NodeName>>,
-    pub(crate) old_daemons: Mutex<BTreeSet<String>>,
     name_conflicts: Mutex<Vec<String>>,
 }
 
@@ -58,7 +57,6 @@ impl Default for Counters {
             requested_services: Mutex::default(),
             dials: Mutex::default(),
             connector_restarts: Mutex::default(),
-            old_daemons: Mutex::default(),
             name_conflicts: Mutex::default(),
             relayed_members: Mutex::default(),
             members_without_udp: Mutex::default(),
@@ -107,11 +105,6 @@ impl Counters {
     /// Returns the nodes that stopped answering soon after this node's secret changed, and haven't answered since.
     pub fn lost_after_secret_change(&self) -> BTreeSet<NodeName> {
         self.lost_after_secret_change.lock().clone()
-    }
-
-    /// Names the daemons that answer, but are too old to read this one's services.
-    pub fn old_daemons(&self) -> BTreeSet<String> {
-        self.old_daemons.lock().clone()
     }
 
     /// Describes each node name that two running nodes use.

@@ -48,8 +48,8 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, OLD_DAEMON_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop,
-        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, seed_addresses,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop, UNSUPPORTED_HELP,
+        UNWATCHED_HELP, UpdateError, seed_addresses,
     },
     counters::{Counters, Tally},
     desired::{

@@ -84,8 +84,7 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
         let rules = quick_rules();
         for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
             assert!(
-                // That needs a daemon of an earlier release, which the lab's suite `upgrade` has.
-                name == "ClusterOldDaemon" || expected.iter().any(|(covered, _)| covered == name),
+                expected.iter().any(|(covered, _)| covered == name),
                 "no fault in this test causes {name}"
             );
         }

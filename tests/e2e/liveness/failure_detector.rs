@@ -228,7 +228,7 @@ fn long_a_down_can_be_examined_and_follows_the_machine_also_at_a_daemon_that_is_
         let explain = |node: &str| outcome(&hosts[0].cli(&format!("explain {node}"))).1;
         hosts[0].wait_up(&nodes);
         wait_liveness(&hosts[..2], &nodes[2], "alive");
-        assert!(explain(&nodes[2]).contains(concat!(env!("CARGO_PKG_VERSION"), " with protocol 3")));
+        assert!(explain(&nodes[2]).contains(concat!(env!("CARGO_PKG_VERSION"), " with protocol 4")));
         hosts[2].signal(Signal::STOP);
         wait_state(&hosts[..2], &nodes[2], "down", "frozen");
         lab.filter(3, "drop");

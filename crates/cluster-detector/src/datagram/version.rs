@@ -4,8 +4,8 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// The first protocol version whose daemons read the services of others. It's otherwise the same as version 3.
-const SERVICES_PROTOCOL: u32 = 4;
+/// The only protocol version that this program supports.
+const PROTOCOL: u32 = 4;
 
 /// A daemon's version. Receivers skip unknown fields and messages, so these only need a new protocol version if the
 /// sender has to know who reads them.
@@ -24,20 +24,14 @@ pub struct Version {
 }
 
 impl Version {
-    /// Returns the version of this program. The protocols 1 and 2 were never released.
+    /// Returns the version of this program.
     #[must_use]
     pub fn current() -> Self {
         Self {
-            protocol_min: 3,
-            protocol_max: SERVICES_PROTOCOL,
+            protocol_min: PROTOCOL,
+            protocol_max: PROTOCOL,
             program: Some(env!("CARGO_PKG_VERSION").to_owned()),
         }
-    }
-
-    /// Whether the daemon sees the services of other daemons.
-    #[must_use]
-    pub fn reads_services(&self) -> bool {
-        self.protocol_max >= SERVICES_PROTOCOL
     }
 
     /// Whether two daemons have a protocol version in common.

@@ -48,9 +48,6 @@ pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's por
 /// Advice for a daemon that shares no protocol version with this one.
 pub const UNSUPPORTED_HELP: &str =
     "upgrade the older daemon; until then, the two daemons cannot watch each other";
-/// Advice for a daemon that is too old to read this one's services.
-pub const OLD_DAEMON_HELP: &str =
-    "upgrade that daemon to 0.2 or later; until then, its clients get none of this machine's services";
 /// Advice for a daemon that can't keep up with its datagrams.
 const OVERLOAD_HELP: &str = "give the daemon more CPU time, or keep other traffic away from its port";
 
@@ -482,15 +479,6 @@ impl FailureDetector {
         let logged = self.counters.replace_name_conflicts(conflicts.clone());
         for conflict in conflicts.iter().filter(|conflict| !logged.contains(conflict)) {
             warn!(conflict, help = NAME_CONFLICT_HELP, "node name is used twice");
-        }
-
-        let old_daemons = self.protocol.daemons_without_services().into_iter().map(|(node, address)| {
-            node.map_or_else(|| format!("the watcher at {address}"), ToString::to_string)
-        });
-        let old_daemons = BTreeSet::from_iter(old_daemons);
-        let logged = std::mem::replace(&mut *self.counters.old_daemons.lock(), old_daemons.clone());
-        for daemon in old_daemons.difference(&logged) {
-            warn!(daemon, help = OLD_DAEMON_HELP, "another daemon cannot read this one's services");
         }
 
         if let Some(guard) = &mut self.guard {

@@ -306,12 +306,12 @@ fn a_copy_of_an_initiation_receives_the_same_response() {
 
 #[test]
 fn daemons_need_a_common_protocol_version_and_both_name_that_of_the_other() {
-    for (protocol_min, fits) in [(4, true), (5, false)] {
-        let later = Version { protocol_min, protocol_max: 6, program: Some("9.0.0".to_owned()) };
+    for (protocol_min, protocol_max, fits) in [(3, 3, false), (3, 4, true), (4, 6, true), (5, 6, false)] {
+        let peer = Version { protocol_min, protocol_max, program: Some("9.0.0".to_owned()) };
         let mut pair = Pair::new();
-        pair.daemons[1] = Sessions { version: later.clone(), ..sessions("shop", &["s"], 5) };
+        pair.daemons[1] = Sessions { version: peer.clone(), ..sessions("shop", &["s"], 5) };
         assert_eq!(pair.is_connected(), fits);
-        for (daemon, other) in [(0, &later), (1, &Version::current())] {
+        for (daemon, other) in [(0, &peer), (1, &Version::current())] {
             let (sessions, at) = (&pair.daemons[daemon], address(1 - daemon).address);
             assert_eq!(sessions.version(at), fits.then_some(other));
             assert_eq!(sessions.unsupported().next(), (!fits).then_some((at, other)));
@@ -334,7 +334,7 @@ fn a_handshake_may_have_further_fields() {
 #[test]
 fn a_session_has_the_bytes_of_the_last_release() {
     let mut pair = Pair::new();
-    let released = Version { protocol_min: 3, protocol_max: 3, program: Some("0.1.0".to_owned()) };
+    let released = Version { protocol_min: 3, protocol_max: 4, program: Some("0.3.0".to_owned()) };
     assert!(Version::current().supports(&released));
     for (daemon, number) in pair.daemons.iter_mut().zip([10, 20]) {
         (daemon.ephemeral_key, daemon.next_id) = (Some([number; 32]), number.into());
