@@ -13,7 +13,7 @@ use typed_builder::TypedBuilder;
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[non_exhaustive]
 pub struct Status {
-    /// The number of members in each state that has any. It is absent if there are none, or if the daemon is too old to say.
+    /// The number of members in each state that has any. It is absent if there are none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[builder(default)]
     pub member_counts: BTreeMap<String, usize>,
