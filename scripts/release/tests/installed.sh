@@ -32,8 +32,21 @@ inventory() {
         -prune -o -print | sort
 }
 
-step "install: the service starts without topologies"
+step "an upgrade doesn't skip 0.3 while a table's unit is enabled"
 inventory >/tmp/before
+mkdir -p /tmp/former/DEBIAN
+printf 'Package: cluster-host\nVersion: 0.2.0-1\nArchitecture: all\nMaintainer: none\nDescription: a test\n' >/tmp/former/DEBIAN/control
+dpkg-deb --build /tmp/former
+dpkg --install /tmp/former.deb
+table_unit=/etc/systemd/system/multi-user.target.wants/cluster-host@web.service
+ln -s /usr/lib/systemd/system/cluster-host@.service "$table_unit"
+if dpkg --install "$deb" 2>/tmp/refusal; then fail "the upgrade has skipped 0.3"; fi
+grep --quiet cluster-host@web.service /tmp/refusal || fail "the error doesn't name the unit"
+equal package "$(dpkg-query --show --showformat '${Version} ${db:Status-Status}' cluster-host)" "0.2.0-1 installed"
+rm "$table_unit"
+dpkg --purge cluster-host
+
+step "install: the service starts without topologies"
 dpkg --install "$deb"
 equal state "$(property ActiveState)/$(property SubState)" active/running
 equal enabled "$(systemctl is-enabled cluster-host)" enabled

@@ -92,9 +92,6 @@ kill -STOP $daemon
 exits 3 cluster-host reload
 kill -CONT $daemon
 
-# A table has no daemon of its own.
-exits 2 cluster-host run --config cluster.toml --instance api
-
 # A hold that can't be saved takes effect, but fails.
 mount -t tmpfs -o ro none .local
 exits 1 cluster-host hold --instance api

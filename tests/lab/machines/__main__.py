@@ -201,10 +201,6 @@ def read_journal(machines):
     machine.run(f"rm {DROP_INS}/{{job,typo}}.toml")
     machines[0].wait_for("test $(cluster-host members | grep -c ^job@) = 0")
 
-    # The unit that a table had before 0.3 must not start a second daemon.
-    machine.run("systemctl start cluster-host@web; test $(pgrep --count --parent 1 --exact cluster-host) = 1")
-    wait_all_up(machines)
-
 
 def use_stable_names(machines):
     """Debian's etcd and NATS form their clusters with stable names, and keep them through a reboot of all machines"""

@@ -34,8 +34,8 @@ def enter_namespaces() -> None:
     run("mount -t tmpfs -o mode=755 tmpfs /run")
 
 
-def build_package(program: Path, plugins: Path | None, directory: Path, source: Path = ROOT) -> Path:
-    """Packs a build with the units, the scripts and the config file that the Debian package has in `source`."""
+def build_package(program: Path, plugins: Path | None, directory: Path) -> Path:
+    """Packs a build with the units, the scripts and the config file of the Debian package."""
     script = r"""
         sources=$root/scripts/release/deb
         version=$("$program" --version | awk 'NR == 1 { print $2 }')
@@ -49,7 +49,7 @@ def build_package(program: Path, plugins: Path | None, directory: Path, source: 
         # This stands in for the part that cargo-deb generates.
         start='[ -n "$2" ] || systemctl enable cluster-host; systemctl daemon-reload; systemctl restart cluster-host'
         sed "s/#DEBHELPER#/$start/" "$sources/postinst" | install /dev/stdin deb/DEBIAN/postinst
-        install "$sources"/{prerm,postrm} deb/DEBIAN/
+        install "$sources"/{preinst,prerm,postrm} deb/DEBIAN/
 
         printf 'Package: cluster-host\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: a test\n' \
             "$version" > deb/DEBIAN/control
@@ -57,7 +57,7 @@ def build_package(program: Path, plugins: Path | None, directory: Path, source: 
         rm -r deb
         echo "cluster-host_$version.deb"
     """
-    variables = {**os.environ, "root": source, "program": program, "plugins": plugins or ""}
+    variables = {**os.environ, "root": ROOT, "program": program, "plugins": plugins or ""}
     return directory / run(script, cwd=directory, env=variables, stdout=subprocess.PIPE).stdout.strip()
 
 
