@@ -5,8 +5,6 @@
 %% it is started again with the last members, so that the application notices nothing.
 -module(cluster_host).
 -behaviour(gen_server).
-%% Names the layout of `#state{}`, which tells `code_change/3` what a downgrade needs.
--vsn(nested_daemon).
 
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
@@ -84,11 +82,6 @@
 -define(COMMAND_MS_MAX, 120000).
 -define(NOT_RUNNING,    <<"cluster-host does not run: see the log of this node">>).
 -define(NOT_ANSWERING,  <<"cluster-host does not answer: it is started again if this lasts">>).
-%% The fields of `#state{}` in the versions without `cluster_host_daemon`.
--define(FLAT_FIELDS,
-        [options, functions, guard, port, local, unanswered_ticks, is_resuming, ticked, continued, requests, setbacks,
-         stopped, telemetry, line, started, restarts, members, census, starter, cookie, directory, subscribers, waiting,
-         asking, update, updating]).
 
 %% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
 -record(state, {
@@ -486,21 +479,8 @@ handle_info(_, State) ->
     {noreply, State}.
 
 
-code_change({down, Version}, #state{daemon = Daemon} = State, _Extra) when Version =/= nested_daemon ->
-    Own = maps:from_list(lists:zip(record_info(fields, state), tl(tuple_to_list(State)))),
-    {ok, to_state(?FLAT_FIELDS, maps:merge(Own, cluster_host_daemon:to_map(Daemon)))};
 code_change(_Version, #state{} = State, _Extra) ->
-    {ok, State};
-code_change(_Version, Flat, _Extra) ->
-    %% Some of these versions have a table with another name and other rows.
-    cluster_host_endpoints:ensure_table(),
-    Fields = maps:from_list(lists:zip(?FLAT_FIELDS, tl(tuple_to_list(Flat)))),
-    {ok, to_state(record_info(fields, state), Fields#{daemon => cluster_host_daemon:from_map(Fields)})}.
-
-
--spec to_state([atom()], map()) -> tuple().
-to_state(Names, Fields) ->
-    list_to_tuple([state | [ maps:get(Name, Fields) || Name <- Names ]]).
+    {ok, State}.
 
 
 terminate(_Reason, #state{daemon = Daemon} = State) ->

@@ -5,7 +5,6 @@
 -export([send/2, read/2, ping/1, handle_pong/1, unanswered_ticks/1]).
 -export([ask/4, answer/3, update/3, take_update/1]).
 -export([add_request/3, has_request/2, take_request/2, cancel_request/2]).
--export([to_map/1, from_map/1]).
 -export_type([daemon/0]).
 
 %% Longest piece of a line that the port delivers.
@@ -190,25 +189,6 @@ cancel_request(Id, #daemon{requests = Requests} = Daemon) ->
     Cancelled = [ Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id ],
     lists:foreach(fun(Pid) -> exit(Pid, kill) end, Cancelled),
     Daemon#daemon{requests = maps:without(Cancelled, Requests)}.
-
-
-%% Returns the fields as the server's flat state has them. See `cluster_host:code_change/3`.
--spec to_map(down | daemon()) -> map().
-to_map(down) ->
-    Idle = #{line => [], unanswered_ticks => 0, requests => #{}, asking => [], updating => []},
-    Idle#{port => undefined, cookie => undefined, directory => undefined};
-to_map(#daemon{environment = {Cookie, Directory}} = Daemon) ->
-    Fields = maps:from_list(lists:zip(record_info(fields, daemon), tl(tuple_to_list(Daemon)))),
-    Fields#{cookie => Cookie, directory => Directory}.
-
-
-%% The reverse of `to_map/1`.
--spec from_map(map()) -> down | daemon().
-from_map(#{port := undefined}) ->
-    down;
-from_map(#{cookie := Cookie, directory := Directory} = Flat) ->
-    Fields = Flat#{environment => {Cookie, Directory}},
-    list_to_tuple([daemon | [ maps:get(Name, Fields) || Name <- record_info(fields, daemon) ]]).
 
 
 -spec reply_to_all([{term(), gen_server:from()}], term()) -> ok.

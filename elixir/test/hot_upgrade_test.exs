@@ -57,30 +57,6 @@ defmodule HotUpgradeTest do
     assert [%{attributes: %{"role" => "api"}}, _] = call(b, ClusterHost, :members, [])
   end
 
-  test "the server's state converts to the flat record of earlier versions, and back" do
-    a = start("a")
-    start_child(a, ClusterHost.child_spec(topologies: [shop: [strategy: "epmd", config: [hosts: [a.name]]]]))
-    :ok = call(a, :cluster_host, :set_attributes, [[role: :api]])
-    :ok = call(a, :sys, :suspend, [:cluster_host])
-    nested = call(a, :sys, :get_state, [:cluster_host])
-
-    change_code = fn version ->
-      :ok = call(a, :sys, :change_code, [:cluster_host, :cluster_host, version, []])
-      call(a, :sys, :get_state, [:cluster_host])
-    end
-
-    assert change_code.({:down, :nested_daemon}) == nested
-
-    # Those versions have no `vsn` attribute, so they go by a checksum.
-    flat = change_code.({:down, 1234})
-    assert tuple_size(flat) == 27
-    assert is_port(elem(flat, 4))
-    assert elem(flat, 5) == a.name
-    assert %{attributes: %{"role" => "api"}} = elem(flat, 25)
-
-    assert change_code.(1234) == nested
-  end
-
   defp sources, do: Path.wildcard("src/*.erl")
   defp modules, do: for(path <- sources(), do: String.to_atom(Path.basename(path, ".erl")))
 
