@@ -13,6 +13,7 @@ pub(crate) mod lab;
 pub(crate) mod lan;
 pub(crate) mod recipe;
 pub(crate) mod relay;
+pub(crate) mod released;
 pub(crate) mod tools;
 
 pub(crate) use test_support::{beam, epmd, knot, postgres};

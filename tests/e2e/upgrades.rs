@@ -1,15 +1,19 @@
 //! The promise of `docs/operations/upgrades.md`, with the recordings in `tests/released/`.
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use cluster_client::{Members, Message, Topologies, Update};
 use cluster_core::{EventKind, Health, MemberState};
 use serde_json::{Value, json};
-use test_support::{read_released, released_path};
+use test_support::read_released;
 
 use crate::harness::{
     contract,
     host::{BASIC, Host, Launch, Plugins},
+    released::{LAST_RELEASE, RELEASES, copy_state, edit_journal, journal_header, set_boot_id},
 };
 
 const SELF: &str = "self@127.0.0.1";
@@ -25,38 +29,24 @@ struct Restarted {
 }
 
 impl Restarted {
-    /// Starts the daemon as if the state had been saved during the current boot. `replacements` edit the state,
-    /// as a later release could have written it.
+    /// Starts the daemon with the last release's state. `replacements` edit that, as a later release could have written it.
     fn with(replacements: &[(&str, &str)]) -> Self {
-        let recorded = recorded_header()["boot_id"].take();
-        let current = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
-        let same_boot = [(recorded.as_str().unwrap(), current.trim())];
-
-        Self::start(&[&same_boot, replacements].concat())
-    }
-
-    /// Starts the daemon with the state of a boot that never happened on this machine.
-    fn after_a_reboot() -> Self {
-        let recorded = recorded_header()["boot_id"].take();
-
-        Self::start(&[(recorded.as_str().unwrap(), "another boot")])
-    }
-
-    fn start(replacements: &[(&str, &str)]) -> Self {
-        let plugins = Plugins::with(&[BASIC]);
-        let epoch = recorded_header()["epoch"].take();
-        let directory = plugins.path().to_owned();
-        for file in fs::read_dir(released_path("state")).unwrap().map(Result::unwrap) {
-            let mut lines =
-                Vec::from_iter(fs::read_to_string(file.path()).unwrap().lines().map(str::to_owned));
+        Self::start(LAST_RELEASE, |journal| {
             for (old, new) in replacements {
-                for line in lines.iter_mut().filter(|line| line.contains(old)) {
-                    let text = line.split_once(' ').unwrap().1.replace(old, new);
-                    *line = format!("{:08x} {text}", crc32fast::hash(text.as_bytes()));
-                }
+                edit_journal(journal, old, new);
             }
-            fs::write(directory.join(file.file_name()), lines.join("\n") + "\n").unwrap();
-        }
+        })
+    }
+
+    /// Starts the daemon with a release's state, after `edit` has had the journal.
+    fn start(release: &str, edit: impl FnOnce(&Path)) -> Self {
+        let plugins = Plugins::with(&[BASIC]);
+        let directory = plugins.path().to_owned();
+        let journal = directory.join("journal");
+        copy_state(release, "node", &directory);
+        let epoch = journal_header(&journal)["epoch"].take();
+        edit(&journal);
+
         let config = format!("state.directory = {directory:?}\n{}", read_released("cluster.toml"));
         let host = Host::start(Launch { config, plugins: directory.clone(), ..Launch::default() });
         host.wait_health("office", "degraded", &[]);
@@ -73,32 +63,32 @@ impl Restarted {
     }
 }
 
-/// Returns the first line of the recorded journal.
-fn recorded_header() -> Value {
-    let journal = read_released("state/journal");
-    let (_checksum, header) = journal.lines().next().unwrap().split_once(' ').unwrap();
-
-    serde_json::from_str(header).unwrap()
+#[test]
+fn the_configuration_and_the_state_of_each_release_are_read() {
+    for release in RELEASES {
+        println!("release {release}");
+        Restarted::start(release, |_| {}).check_restored();
+    }
 }
 
 #[test]
-fn the_configuration_and_the_state_of_the_last_release_are_read() {
+fn the_last_release_can_read_the_format_of_a_new_journal() {
     let restarted = Restarted::with(&[]);
-    restarted.check_restored();
     // The source has another path than in the recording, so the daemon replaces the file.
     restarted.host.wait_saved();
-    let written = fs::read_to_string(restarted.directory.join("journal")).unwrap();
-    assert!(written.contains(r#"{"format":1,"#), "the last release cannot read {written}");
+    assert_eq!(journal_header(&restarted.directory.join("journal"))["format"], 1);
 }
 
 #[test]
 fn a_reboot_ends_the_drain_and_keeps_the_other_members() {
-    let restarted = Restarted::after_a_reboot();
-    restarted.host.wait_up(&[SAVED[0], SAVED[1], SELF]);
+    for release in RELEASES {
+        let restarted = Restarted::start(release, |journal| set_boot_id(journal, "another boot"));
+        restarted.host.wait_up(&[SAVED[0], SAVED[1], SELF]);
 
-    let view = restarted.host.view();
-    assert_eq!(view.epoch, restarted.epoch);
-    assert_eq!(view.members[SELF]["attributes"].get("version"), None);
+        let view = restarted.host.view();
+        assert_eq!(view.epoch, restarted.epoch, "{release}");
+        assert_eq!(view.members[SELF]["attributes"].get("version"), None, "{release}");
+    }
 }
 
 #[test]
@@ -155,12 +145,7 @@ fn the_debian_package_has_the_configuration_of_the_last_release() {
 /// The saved state, the hooks and `run --stdio` have the same members and events.
 #[test]
 fn the_api_only_adds_to_that_of_the_last_release() {
-    let mut released: Value = serde_json::from_str(&read_released("openapi.json")).unwrap();
-    // This parameter still takes a number, but now a port's name too.
-    let parameters = released["paths"]["/v1/prometheus/targets"]["get"]["parameters"].as_array_mut().unwrap();
-    let port = parameters.iter_mut().find(|parameter| parameter["name"] == "port").unwrap();
-    port["schema"] = serde_json::json!({ "anyOf": [port["schema"]] });
-
+    let released: Value = serde_json::from_str(&read_released("openapi.json")).unwrap();
     assert_eq!(incompatibility(&released, contract::document()), None);
 }
 
@@ -186,12 +171,7 @@ fn incompatibility(released: &Value, current: &Value) -> Option<String> {
 
 #[test]
 fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
-    // The release's reference misprinted this default, which that release rejects too.
-    let released =
-        read_released("options.txt").replace("`services` | table | `[]`", "`services` | table | `{}`");
-    // This limit has only grown, by an amount that depends on the machine.
-    let released =
-        options(&released.replace("memory_mib_max` | integer | `512`", "memory_mib_max` | integer | -"));
+    let released = options(&read_released("options.txt"));
     let current = options(include_str!("../../cluster-host/src/cli/options/options.txt"));
     assert!(released.len() > 200);
     assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);

@@ -195,7 +195,7 @@ fn a_services_hold_outlasts_a_state_directory_that_is_configured_later() {
 }
 
 #[test]
-fn a_hold_file_of_the_last_release_carries_over_once() {
+fn a_hold_file_of_an_earlier_release_carries_over_once() {
     for is_in_configured_directory in [false, true] {
         let [volume, home] = [(); 2].map(|()| private_directory());
         let more = format!("state.directory = {:?}", volume.path());
@@ -213,11 +213,11 @@ fn a_hold_file_of_the_last_release_carries_over_once() {
 }
 
 #[test]
-fn a_hold_in_the_journal_of_the_last_release_carries_over() {
+fn a_hold_in_the_journal_of_the_first_release_carries_over() {
     let home = private_directory();
     let directory = home.path().join("cluster-host/default-db@10.0.0.1");
     DirBuilder::new().recursive(true).mode(0o700).create(&directory).unwrap();
-    fs::write(directory.join("journal"), read_released("held-journal")).unwrap();
+    fs::write(directory.join("journal"), read_released("state/f78d3c8e/held-node/journal")).unwrap();
 
     for name in ["db@10.0.0.1", "db@10.0.0.7"] {
         assert_eq!(hold_at_start(db(name, "", &home)), "restoring a backup", "{name}");

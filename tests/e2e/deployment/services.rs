@@ -3,18 +3,19 @@
 use std::{
     fs::{self, DirBuilder},
     os::unix::fs::DirBuilderExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use hickory_proto::rr::RecordType;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::{free_port, write_file};
+use test_support::{free_port, read_released, write_file};
 
 use crate::harness::{
     dns::ask_name,
     host::{Host, Launch, outcome, private_directory},
+    released::{RELEASES, copy_state},
 };
 
 const DAEMON: &str = "cluster-host@127.0.0.1";
@@ -206,28 +207,74 @@ fn a_hold_stays_with_its_instance_when_two_swap_their_ports() {
 
 #[test]
 fn a_table_takes_over_what_its_own_daemon_has_saved() {
-    let home = private_directory();
-    for (service, port, command) in [("web", 8080, "drain"), ("api", 8090, "attributes version=2")] {
-        let former =
-            start(&home, &format!("node = {{ service = '{service}', port = {port}, interface = 'lo' }}"));
-        former.wait_up(&[format!("{service}@127.0.0.1")]);
-        run(&former, command, 0);
-        former.terminate();
+    // In 0.1 and 0.2, each table had its own daemon.
+    for release in &RELEASES[1..3] {
+        check_recorded_services(release);
     }
-    fs::write(home.path().join("cluster-host/jobs@shop.hold"), "backup\n").unwrap();
+}
 
-    let others = "services.api = { port = 8090, interface = 'lo' }\nservices.jobs.interface = 'lo'\n";
-    let mut host = start(&home, &format!("{others}{WEB_TABLE}"));
-    assert_eq!(member(&host, WEB)["state"], "leaving");
-    assert_eq!(member(&host, "api@127.0.0.1")["attributes"]["version"], "2");
-    assert_eq!(member(&host, "jobs@127.0.0.1")["attributes"]["maintenance"], "backup");
+#[test]
+fn services_keep_the_drains_holds_and_attributes_that_a_release_has_saved() {
+    // Since 0.3, one daemon runs them all.
+    for release in &RELEASES[3..] {
+        check_recorded_services(release);
+    }
+}
 
-    // That happens only once.
+/// Expects what `tests/released/record.sh` has done to the services.
+fn check_recorded_services(release: &str) {
+    let home = private_directory();
+    let mut host = start_from_recording(&home, release, "services");
+    host.wait("only api to serve", |view| view.up() == ["api@127.0.0.1", DAEMON].into());
+    assert_eq!(member(&host, WEB)["state"], "leaving", "{release}");
+    assert_eq!(member(&host, "api@127.0.0.1")["attributes"]["version"], "2", "{release}");
+    assert_eq!(member(&host, "jobs@127.0.0.1")["attributes"]["maintenance"], "backup", "{release}");
+    assert_eq!(member(&host, "db@127.0.0.1")["attributes"]["maintenance"], "restore", "{release}");
+
+    // The release's files must not bring back what has been cancelled since.
     run(&host, "drain --instance web --cancel", 0);
     run(&host, "hold --instance jobs --cancel", 0);
     host.terminate();
     host.restart_with_state();
-    host.wait_up(&["api@127.0.0.1", DAEMON, "jobs@127.0.0.1", WEB]);
+    host.wait("all but db to serve", |view| {
+        view.up() == ["api@127.0.0.1", DAEMON, "jobs@127.0.0.1", WEB].into()
+    });
+    assert_eq!(member(&host, "db@127.0.0.1")["attributes"]["maintenance"], "restore", "{release}");
+}
+
+#[test]
+fn a_machine_that_a_release_has_held_stays_held() {
+    // The first release has no such recording.
+    for release in &RELEASES[1..] {
+        let home = private_directory();
+        let host = start_from_recording(&home, release, "held-machine");
+        for service in ["api", "db", "jobs", "web"] {
+            let member = member(&host, &format!("{service}@127.0.0.1"));
+            assert_eq!(member["state"], "leaving", "{release}");
+            assert_eq!(member["attributes"]["maintenance"], "kernel", "{release}");
+        }
+    }
+}
+
+/// Starts a daemon with the recorded services, and with nothing but a release's recording in its state home.
+fn start_from_recording(home: &TempDir, release: &str, recording: &str) -> Host {
+    // This first start only tells us the config file's path.
+    let mut host = start(home, &read_released("services.toml"));
+    host.wait("its own node", |view| view.members.contains_key(DAEMON));
+    host.terminate();
+    let state_home = home.path().join("cluster-host");
+    fs::remove_dir_all(&state_home).unwrap();
+    copy_state(release, recording, &state_home);
+
+    // The releases name a daemon without `[node]` after that path, which was another in the recording.
+    let directory = |file: &Path| {
+        state_home.join(format!("shop-watcher-{:08x}", crc32fast::hash(file.as_os_str().as_encoded_bytes())))
+    };
+    let recorded_file = PathBuf::from(format!("/run/recording/{recording}.toml"));
+    fs::rename(directory(&recorded_file), directory(&host.config_file())).unwrap();
+
+    host.restart_with_state();
+    host
 }
 
 #[test]

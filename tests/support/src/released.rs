@@ -1,4 +1,4 @@
-//! Recordings of the last release, in `tests/released/`.
+//! Recordings of the releases, in `tests/released/`.
 
 use std::{
     fs,
