@@ -32,47 +32,19 @@ jobs:
           - lab SUITE="plugin-release ec2"
           - semver
           - lab SUITE=elixir
+          - lab SUITE=upgrade
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        # `make semver` needs the history.
+        # `make semver` and the upgrade suite need the history.
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/debian
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
         with: { key: "${{ matrix.set }}" }
       - run: make ${{ matrix.set }} STRICT=1
-
-  # The search starts at the parent, so that a release is compared with the one before it, not with itself.
-  last-release:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      tag: ${{ steps.search.outputs.tag }}
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: { persist-credentials: false, fetch-depth: 0 }
-      - id: search
-        run: echo "tag=$(git describe --tags --abbrev=0 --match 'v[0-9]*' HEAD^)" >> "$GITHUB_OUTPUT"
-
-  # Until the first release, nobody has anything to upgrade from.
-  upgrade:
-    needs: last-release
-    if: needs.last-release.outputs.tag != ''
-    runs-on: ubuntu-24.04
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: { persist-credentials: false, fetch-depth: 0 }
-      - uses: ./.github/actions/debian
-      - run: git config --global --add safe.directory "$PWD"
-      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
-      - run: make lab SUITE=upgrade
-        env:
-          UPGRADE_FROM: ${{ needs.last-release.outputs.tag }}
 
   macos:
     runs-on: macos-15

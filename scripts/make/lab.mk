@@ -92,8 +92,9 @@ lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable name
 lab-state: debug-plugins setup-tests #: The state directory on slow disks, and through crashes
 	$(WITH) namespaces ip python3 -- $(LAB).state $(DEBUG_BUILD) $(OPTIONS)
 
-# The old version: the last release's tag, unless you name a commit.
-UPGRADE_FROM ?= $(shell git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null)
+# The commit of 0.3.0. `make semver` compares with it too.
+LAST_RELEASE := 0952e3c7
+UPGRADE_FROM ?= $(LAST_RELEASE)
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: lab-upgrade
@@ -104,23 +105,8 @@ lab-upgrade: upgrade-source debug setup-real #: Rolling upgrades from the last r
 	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
 	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(OPTIONS)
 
-# The commits of 0.1.0 and 0.2.0, which had a daemon for each service.
-SERVICES_UPGRADE_FROM := 1bed7431 f4635cc9
-
-.PHONY: lab-upgrade-services
-lab-upgrade-services: debug setup-real #: From a daemon for each service to one, and back. SYSTEMD=1 uses Debian packages, as root
-	for commit in $(SERVICES_UPGRADE_FROM); do \
-	    mkdir -p "$(UPGRADE)/$$commit" && git archive "$$commit" | tar -x -C "$(UPGRADE)/$$commit" && \
-	    $(CARGO) build --locked --manifest-path "$(UPGRADE)/$$commit/Cargo.toml" --target-dir "$(UPGRADE)/$$commit/target" \
-	        --package cluster-host-bare || exit; \
-	done
-	$(WITH) namespaces ip nft python3 -- $(LAB).upgrade.services --logs "$(UPGRADE)/logs" \
-	    --programs $(SERVICES_UPGRADE_FROM:%="$(UPGRADE)/%/target/debug/cluster-host-bare") "$(TARGET)/debug/cluster-host-bare" \
-	    $(if $(SYSTEMD),--systemd $(SERVICES_UPGRADE_FROM:%="$(UPGRADE)/%")) $(OPTIONS)
-
 .PHONY: upgrade-source
 upgrade-source:
-	$(if $(UPGRADE_FROM),,$(error this clone has no release tag to upgrade from; name a commit, as in UPGRADE_FROM=origin/main))
 	@git cat-file -e '$(UPGRADE_FROM)^{commit}' 2>/dev/null || \
 	    { echo "error: this clone has no commit '$(UPGRADE_FROM)'; check UPGRADE_FROM, or fetch the commit" >&2; exit 2; }
 	mkdir -p "$(UPGRADE)/source"

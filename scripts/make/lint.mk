@@ -67,10 +67,10 @@ docs: #+ Build the documentation site into target/site/, and check its links. Ne
 	"$(TARGET)/real/docs/bin/mdbook" build --dest-dir "$$TARGET_ROOT/site"
 	scripts/site/check_links.py "$(TARGET)/site"
 
-# cargo-semver-checks doesn't follow re-exports across crates, so its baseline has today's split into an SDK and its types.
-# The frozen plugin covers the API from before that. Move the baseline to each release.
+# cargo-semver-checks compares with the last release. The frozen plugin covers the API from before the SDK's types had their
+# own crate, because that tool doesn't follow re-exports across crates.
 .PHONY: semver
-semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev 470fa0c1 --release-type minor --only-explicit-features
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev $(LAST_RELEASE) --release-type minor --only-explicit-features
 semver: FROZEN = $(TARGET)/frozen
 semver: #+ Check that plugins written for the frozen SDK still compile. Needs the repository's history
 	scripts/setup/cargo.sh semver-checks

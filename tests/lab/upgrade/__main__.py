@@ -1,12 +1,12 @@
 """Rolls a cluster to a new version and back, under load through HAProxy, and kills machines on the way.
 
 The machine 0 has HAProxy and a watcher, which is upgraded too. Each other machine has an instance of `web`. The command
-line of the old version follows the events of each daemon, and that of the other version queries it.
+line of the old version follows the events of each daemon, and that of the other version queries it. The set-up
+`services` has several services on each machine instead, and only needs each version's `cluster-host`.
 """
 
 import argparse
 import json
-import re
 import signal
 import socket
 import statistics
@@ -34,6 +34,7 @@ from tests.lab.haproxy import (
 )
 from tests.lab.network import address
 from tests.lab.processes import become_root, end, in_parallel, read_lines
+from tests.lab.upgrade.services import Services
 
 WATCHER, INSTANCES = 0, (1, 2, 3, 4)
 MACHINES = (WATCHER, *INSTANCES)
@@ -296,30 +297,13 @@ class Maintenance(Seeds):
         with repeating(lambda: self.check_dns([self.PRIMARY], others), REQUEST_SECONDS):
             for version in ("new", "old", "new"):
                 for machine in (1, 3, WATCHER, 2, 4):
-                    if (machine, version) == (1, "old") and self.rollback_loses_holds():
-                        self.roll_back_held()
-                    else:
-                        self.restart(machine, version, self.wait_expected)
+                    self.restart(machine, version, self.wait_expected)
                     self.check_dns([self.PRIMARY], others, self.PRIMARY_QUERY)
         return "both holds, a drain, a role and an attribute have lasted through 15 restarts"
 
     def hold_instance(self) -> None:
         # `hold --instance` only finds a daemon at its default socket.
         request(self.api(1), "/v1/node", {"hold": "backup"}, "PATCH", seconds=None)
-
-    def rollback_loses_holds(self) -> bool:
-        """Release 0.3 renames the files of the instances' holds, and older releases don't know the new names."""
-        printed = (subprocess.check_output([self.versions / it / "cluster-host", "--version"]) for it in ("old", "new"))
-        old, new = (tuple(map(int, re.search(rb"(\d+)\.(\d+)", it).groups())) for it in printed)
-        return old < (0, 3) <= new
-
-    def roll_back_held(self) -> None:
-        """Follows the changelog: the machine's hold covers the instance until that is held again."""
-        self.command(1, "hold", "--reason", "backup")
-        self.restart(1, "old", self.wait_expected)
-        self.hold_instance()
-        self.command(1, "hold", "--cancel")
-        self.wait_expected()
 
     def node(self, machine):
         role = json.dumps(["true" if machine == self.PRIMARY else "false"])
@@ -391,13 +375,20 @@ class Elixir(FixedList):
 
 
 class ElixirSeeds(Elixir, Seeds):
-    """The same with two seeds. Old nodes don't announce that they take Erlang connections, but must still get them."""
+    """The same with two seeds."""
 
     discovery = Seeds.discovery
     package_discovery = f'cluster: "upgrade", secret: "{SECRET}", seeds: ["{address(1)}", "{address(2)}"]'
 
 
-SETUPS = {"list": FixedList, "seeds": Seeds, "maintenance": Maintenance, "elixir": Elixir, "elixir-seeds": ElixirSeeds}
+SETUPS = {
+    "services": Services,
+    "list": FixedList,
+    "seeds": Seeds,
+    "maintenance": Maintenance,
+    "elixir": Elixir,
+    "elixir-seeds": ElixirSeeds,
+}
 
 if __name__ == "__main__":
     sys.exit(main())
