@@ -6,6 +6,7 @@ mod bearer_token;
 mod client_credentials;
 mod credential_file;
 mod listener;
+mod locality;
 mod stream;
 mod tls;
 mod tls_client;
@@ -21,8 +22,8 @@ pub(crate) use libcluster_engine::net::{
 pub(crate) use self::client_credentials::CredentialFiles;
 
 pub(crate) use self::{
-    access::Access, credential_file::FileId, listener::ListeningSocket, stream::BoxedStream, tls::Tls,
-    tls_client::TlsClient,
+    access::Access, credential_file::FileId, listener::ListeningSocket, locality::Locality,
+    stream::BoxedStream, tls::Tls, tls_client::TlsClient,
 };
 pub use self::{
     access::AccessConfig,

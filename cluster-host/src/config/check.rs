@@ -87,6 +87,14 @@ impl CheckConfig {
         self.url().and_then(|url| url.port_or_known_default()).or_else(|| host_and_port(self.tcp.as_ref()?).1)
     }
 
+    /// Returns the host that `http` or `tcp` connects to. An IPv6 address has no brackets.
+    pub(super) fn host(&self) -> Option<String> {
+        match self.url() {
+            Some(url) => Some(url.host_str()?.trim_matches(['[', ']']).to_owned()),
+            None => Some(host_and_port(self.tcp.as_ref()?).0.to_owned()),
+        }
+    }
+
     /// Adds the errors that the types don't rule out, with keys relative to the check.
     pub(super) fn validate(&self, errors: &mut Problems) {
         let kinds = [self.http.is_some(), self.tcp.is_some(), self.exec.is_some()];
