@@ -1,9 +1,16 @@
 //! Runs checks against real commands and sockets, and looks at what they tell the engine.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::PathBuf,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use tempfile::TempDir;
-use test_support::{DEADLINE, free_port, listen};
+use test_support::{
+    DEADLINE, free_port, listen,
+    server::{Reply, Server},
+};
 
 use super::*;
 
@@ -80,6 +87,68 @@ impl Command {
 
 fn check_of(options: &str) -> ApplicationCheck {
     ApplicationCheck::of(&toml::from_str(&format!("name = 'web@127.0.0.1'\n{options}")).unwrap()).unwrap()
+}
+
+/// Starts a server that answers the first requests with 503.
+fn failing_server(failures: usize) -> Server {
+    let requests = AtomicUsize::new(0);
+    Server::http(move |_| Reply::new(if requests.fetch_add(1, Relaxed) < failures { 503 } else { 200 }, ""))
+}
+
+/// Returns the options of a check that tolerates two failures, and would take hours to count a third.
+fn tolerant(server: &Server) -> String {
+    format!(
+        "check = {{ http = {:?}, failure_threshold = 3, interval = '1h', timeout = '1m' }}",
+        server.url("/")
+    )
+}
+
+#[tokio::test]
+async fn at_a_start_a_failed_check_is_repeated_at_once_up_to_the_threshold() {
+    for (has_passed, failures, expected) in [(true, 2, true), (true, 3, false), (false, 1, false)] {
+        let server = failing_server(failures);
+        let mut running = Running::start(&tolerant(&server), has_passed);
+        let first = loop {
+            if let CheckEvent::Result(result) = running.next().await {
+                break result;
+            }
+        };
+        assert_eq!(first.is_ok(), expected, "{failures} failures, has passed: {has_passed}");
+    }
+}
+
+#[tokio::test]
+async fn at_a_stop_a_failed_check_is_repeated_up_to_the_threshold() {
+    for (failures, expected) in [(0, true), (2, true), (3, false)] {
+        let server = failing_server(failures);
+        assert_eq!(check_of(&tolerant(&server)).passes_last_check().await, expected, "{failures} failures");
+    }
+}
+
+#[tokio::test]
+async fn at_a_stop_a_closed_port_makes_the_node_leave_however_high_the_threshold_is() {
+    for threshold in ["", "check.failure_threshold = 1000"] {
+        let check = check_of(&format!("check.tcp = '127.0.0.1:{}'\n{threshold}", free_port()));
+        assert!(!check.passes_last_check().await, "{threshold}");
+    }
+}
+
+#[tokio::test]
+async fn at_a_stop_the_earlier_result_stands_if_the_check_is_too_slow() {
+    let slow = "check = { exec = ['sleep', '60'], timeout = '1m' }";
+    let (passing, failing) = (Running::start(slow, true), Running::start(slow, false));
+    tokio::task::yield_now().await;
+
+    let results = tokio::join!(passing.check.passes_last_check(), failing.check.passes_last_check());
+    assert_eq!(results, (true, false));
+}
+
+#[tokio::test]
+async fn at_a_stop_a_frozen_application_fails_with_the_default_options() {
+    // The kernel accepts the connections, and nobody answers.
+    let port = free_port();
+    let _frozen = listen(port);
+    assert!(!check_of(&format!("check.http = 'http://127.0.0.1:{port}/'")).passes_last_check().await);
 }
 
 #[tokio::test]
