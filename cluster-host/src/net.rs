@@ -15,7 +15,7 @@ mod tls_config;
 pub(crate) use cluster_core::{host_and_port, is_loopback_host, with_port};
 pub(crate) use libcluster_engine::net::{
     ALL_INTERFACES, InterfaceAddress, Interfaces, announced_addresses, are_all_loopback, bind_udp_and_tcp,
-    choose_address, every_address, is_absent, neighbor_table_warning, pod_address,
+    choose_address, is_absent, neighbor_table_warning, pod_address,
 };
 
 #[cfg(feature = "cli")]

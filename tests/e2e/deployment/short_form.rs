@@ -5,9 +5,14 @@ use std::{
     net::SocketAddr,
     os::unix::fs::PermissionsExt as _,
     process::Command,
+    time::Duration,
 };
 
-use test_support::server::{Reply, Server};
+use test_support::{
+    now,
+    server::{Reply, Server},
+    wait_until,
+};
 
 use crate::harness::{
     host::{EPMD, GOSSIP, Host, Launch, Plugins, outcome, private_directory},
@@ -240,5 +245,37 @@ fn long_interface_selects_the_network_of_multicast() {
             })
         });
         hosts[0].wait_up(&["web@10.77.0.1", "web@10.77.0.2"]);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_a_service_starts_when_its_interface_appears_and_other_networks_cause_no_reload() {
+    lab::run(1, |lab| {
+        let config = r#"
+            cluster = "shop"
+            secret = "the secret of the tests"
+            seeds = ["10.77.0.1"]
+            node = { service = "site", port = 8000, interface = "eth0" }
+            services.bridged = { port = 8001, interface = "docker0" }
+            services.tunneled = { port = 8002, interface = "fd00:8::/64" }"#;
+        let (plugins, starter) = (lab.plugins().into(), lab.starter(1));
+        let host = Host::start(Launch { config: config.into(), plugins, starter, ..Launch::default() });
+        let add_network = |name: &str, address: &str| {
+            lab::ip(1, &format!("link add {name} up type bridge\naddress add {address} dev {name}\n"));
+        };
+        host.wait_up(&["site@10.77.0.1"]);
+
+        add_network("docker0", "172.17.0.1/16");
+        host.wait_up(&["bridged@172.17.0.1", "site@10.77.0.1"]);
+
+        // Nothing shows that the daemon has seen this network, so it gets the time to look twice.
+        add_network("br-0123456789ab", "172.18.0.1/16");
+        let seen_at = now() + Duration::from_secs(7);
+        wait_until("two looks at the addresses", || now() > seen_at);
+        assert_eq!(host.log().matches("addresses of the machine changed").count(), 1, "{}", host.log());
+
+        add_network("wg0", "fd00:8::1/64 nodad");
+        host.wait_up(&["bridged@172.17.0.1", "site@10.77.0.1", "tunneled@fd00:8::1"]);
     });
 }
