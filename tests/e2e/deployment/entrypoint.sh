@@ -87,6 +87,17 @@ touch crash
 exits_with 5 9
 await has 3 up
 
+# An application in `[services]` is drained too. It only exits with 7 if that came before its SIGTERM.
+sed 's/^\[node\]/[services.web]/' worker.toml >services.toml
+for _ in first restarted; do
+    CLUSTER_HOST_CONFIG=services.toml start 5 sh -c \
+        'trap "cluster-host members | grep web@10.77.0.5.*leaving && exit 7" TERM; sleep infinity & wait'
+    await has 3 'up up up'
+    stop 5
+    exits_with 5 7
+    await has 3 up
+done
+
 # A signal to the whole process group, as from Ctrl-C, doesn't end the daemon before the drain.
 CLUSTER_HOST_CONFIG=worker.toml start 8 sh -c \
     'trap "" TERM; touch ignoring; until cluster-host members | grep self.*leaving; do sleep 0.2; done; exit 8'

@@ -173,6 +173,31 @@ fn each_instance_has_its_own_drain_and_attributes_which_outlast_a_crash() {
 }
 
 #[test]
+fn a_plain_drain_only_covers_the_node_table_and_all_covers_every_application() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+    run(&host, "drain --all", 0);
+    assert_eq!(
+        [WEB, SECOND, DAEMON].map(|name| member(&host, name)["state"].take()),
+        ["leaving", "leaving", "up"]
+    );
+    run(&host, "hold --instance web-2", 0);
+    assert!(run(&host, "drain --all --cancel", 0).contains("hold --instance web-2 --cancel"));
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080"]);
+
+    let home = private_directory();
+    let host =
+        start(&home, &format!("node = {{ service = 'api', port = 8090, interface = 'lo' }}\n{WEB_TABLE}"));
+    host.wait_up(&["api@127.0.0.1", WEB]);
+    run(&host, "drain", 0);
+    assert_eq!(["api@127.0.0.1", WEB].map(|name| member(&host, name)["state"].take()), ["leaving", "up"]);
+    run(&host, "drain --all", 0);
+    assert_eq!(member(&host, WEB)["state"], "leaving");
+    run(&host, "drain --all --cancel", 0);
+    host.wait_up(&["api@127.0.0.1", WEB]);
+}
+
+#[test]
 fn a_hold_covers_one_instance_and_follows_it_to_a_new_name_or_port() {
     let home = private_directory();
     let host = start_two(&home, "");
