@@ -198,6 +198,17 @@ fn a_plain_drain_only_covers_the_node_table_and_all_covers_every_application() {
 }
 
 #[test]
+fn holding_the_machine_succeeds_while_a_service_fails_its_check() {
+    let home = private_directory();
+    let host = start(&home, &format!("{WEB_TABLE}check.tcp = '127.0.0.1:{}'", free_port()));
+    host.wait("the failure", |view| {
+        view.members.get(WEB).is_some_and(|it| it["reason_code"] == "check_failed")
+    });
+
+    assert!(run(&host, "hold", 0).starts_with("this machine is held"));
+}
+
+#[test]
 fn a_hold_covers_one_instance_and_follows_it_to_a_new_name_or_port() {
     let home = private_directory();
     let host = start_two(&home, "");
