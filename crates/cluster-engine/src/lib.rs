@@ -8,7 +8,7 @@
 //!
 //! The [`controller`] makes all decisions and does no I/O. The driver runs it on a thread of its own.
 //!
-//! The engine opens no file except for its secrets. Saved state comes in as values, and goes out through [`EventStore`] and
+//! The engine opens no file except for its secrets and [holds](hold_file). Saved state comes in as values, and goes out through [`EventStore`] and
 //! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
 
 #![forbid(unsafe_code)]
@@ -25,6 +25,7 @@ mod endpoints;
 mod error;
 mod fitness;
 mod handle;
+pub mod hold_file;
 mod holds;
 mod identity;
 pub mod limits;

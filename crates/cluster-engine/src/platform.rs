@@ -2,7 +2,12 @@
 
 mod alarm;
 
-use std::{io, time::Duration};
+use std::{
+    fs::{File, Metadata},
+    io,
+    path::Path,
+    time::Duration,
+};
 
 use ipnet::IpNet;
 use tokio::net::TcpSocket;
@@ -58,6 +63,35 @@ pub(crate) fn open_files_max() -> Option<usize> {
     return rustix::process::getrlimit(rustix::process::Resource::Nofile).current?.try_into().ok();
     #[cfg(windows)]
     None
+}
+
+/// Opens a directory's entry for reading. On Unix, this neither follows a link nor waits for a named pipe's writer.
+pub(crate) fn open_entry(path: &Path) -> io::Result<File> {
+    #[cfg(unix)]
+    {
+        use rustix::fs::{Mode, OFlags, open};
+
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(open(path, flags, Mode::empty())?.into())
+    }
+    #[cfg(windows)]
+    File::open(path)
+}
+
+/// Whether a file belongs to this user, to root, or to its directory's owner, who can replace any file there.
+#[cfg(unix)]
+pub(crate) fn has_trusted_owner(file: &Path, metadata: &Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let owner = metadata.uid();
+    let owns = |directory: &Path| directory.metadata().is_ok_and(|it| it.uid() == owner);
+    owner == 0 || owner == rustix::process::geteuid().as_raw() || file.parent().is_some_and(owns)
+}
+
+/// Windows protects a directory with an access control list, which its files inherit.
+#[cfg(windows)]
+pub(crate) fn has_trusted_owner(_file: &Path, _metadata: &Metadata) -> bool {
+    true
 }
 
 /// Lets a listener take a port on which an earlier process's connections are still closing.
