@@ -20,10 +20,14 @@ use super::{
     state::{SERVICE_STATE, former_state_home, state_home},
 };
 use crate::{
-    io::atomic_file::atomic_write,
+    io::{atomic_file::atomic_write, file_mode::correct_mode},
     net::{ALL_INTERFACES, InterfaceAddress, are_all_loopback, choose_address, pod_address},
     text::prefixed,
 };
+
+const EXTENSION: &str = "address";
+/// Other users can enter a systemd service's state directory, because it has the same mode as that of the machine's hold.
+const FILE_MODE: u32 = 0o600;
 
 /// What guides the choice, apart from `interface`.
 #[derive(Debug, Clone, Default)]
@@ -155,15 +159,23 @@ impl DerivedAddress {
                 if fs::read_to_string(file).is_ok_and(|saved| saved == line) {
                     return Ok(());
                 }
-                atomic_write(line.as_bytes(), file, 0o644)
+                atomic_write(line.as_bytes(), file, FILE_MODE)
             }
             _ => Ok(()),
         }
     }
 }
 
+/// Makes the saved addresses in a directory private. Up to version 0.3, only the directory's mode protected them.
+pub(crate) fn protect_saved_addresses(directory: &Path) {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    for file in files.filter(|file| file.extension().is_some_and(|it| it == EXTENSION)) {
+        let _not_ours = correct_mode(&file, FILE_MODE);
+    }
+}
+
 fn address_file(directory: &Path, cluster: &str, owner: &str) -> PathBuf {
-    directory.join(format!("{cluster}-{owner}.address").replace('/', "_"))
+    directory.join(format!("{cluster}-{owner}.{EXTENSION}").replace('/', "_"))
 }
 
 /// Whether an address is a [fallback](DerivedAddress::is_fallback) for the saved one.
@@ -224,6 +236,22 @@ mod tests {
             });
             assert_eq!(chosen.as_deref().unwrap_or("ambiguous"), expected, "{machine} {saved}");
         }
+    }
+
+    #[test]
+    fn no_other_user_can_read_a_saved_address_even_from_an_earlier_release() {
+        use std::os::unix::fs::PermissionsExt as _;
+
+        let directory = tempfile::tempdir().unwrap();
+        let [old, new] = ["shop-old.address", "shop-new.address"].map(|name| directory.path().join(name));
+        atomic_write(b"10.0.0.5/24 eth0\n", &old, 0o644).unwrap();
+        protect_saved_addresses(directory.path());
+
+        let address =
+            InterfaceAddress { interface: "eth0".to_owned(), address: "10.0.0.5/24".parse().unwrap() };
+        let file = Some(new.clone());
+        DerivedAddress { address, is_fallback: false, announces_all: false, file }.save().unwrap();
+        assert_eq!([old, new].map(|file| file.metadata().unwrap().permissions().mode() & 0o777), [0o600; 2]);
     }
 
     #[test]

@@ -63,7 +63,7 @@ equal user "$(ps -o user= -p "$pid")" cluster-host
 equal capabilities "$(fact "$pid" CapBnd)" 0000000000000000
 equal seccomp "$(fact "$pid" Seccomp)" 2
 equal no-new-privileges "$(fact "$pid" NoNewPrivs)" 1
-equal state-directory "$(stat -c %a /var/lib/cluster-host/)" 700
+equal state-directory "$(stat -c %a /var/lib/cluster-host/)" 711
 equal socket "$(stat -c '%U %a' /run/cluster-host/cluster-host.sock)" "cluster-host 660"
 writes() {
     nsenter --target "$pid" --mount -- setpriv --reuid "$(fact "$pid" Uid)" --regid "$(fact "$pid" Gid)" --clear-groups -- \

@@ -74,8 +74,39 @@ fn read_directory(directory: &Path, known: &Holds) -> io::Result<Entries> {
         if let Some(name) = file.file_name().to_str().and_then(HoldName::parse)
             && let Some(entry) = file::read(&file.path(), known.get(&name))
         {
+            if name == HoldName::Machine && entry != Entry::Foreign {
+                file::share_machine_hold(&file.path());
+            }
             entries.insert(name, (file.path(), entry));
         }
     }
     Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    fn mode(path: &Path) -> u32 {
+        path.metadata().unwrap().permissions().mode() & 0o777
+    }
+
+    #[test]
+    fn other_users_can_read_the_machines_hold_and_nothing_else() {
+        let home = tempfile::tempdir().unwrap();
+        let machine = home.path().join("cluster-host-machine");
+        let directories = HoldDirectories { machine: Some(machine.clone()), configured: None };
+        for name in ["hold", "hold.web.8080"] {
+            directories.save(&HoldName::parse(name).unwrap(), Some("disk")).unwrap();
+        }
+        let modes = || ["", "hold", "hold.web.8080"].map(|name| mode(&machine.join(name)));
+        assert_eq!(modes(), [0o711, 0o644, 0o600]);
+
+        // That's how version 0.3 wrote it.
+        fs::set_permissions(machine.join("hold"), fs::Permissions::from_mode(0o600)).unwrap();
+        directories.read(&Holds::new());
+        assert_eq!(modes(), [0o711, 0o644, 0o600]);
+    }
 }
