@@ -28,6 +28,7 @@ defmodule ClusterHost do
   | `node` | Makes this node an instance of a service, which other services find among their endpoints: `node: [service: "shop", port: 4000]`. |
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. Its secret defaults to the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
+  | `ignore_hold` | With `true`, this node keeps serving while `cluster-host hold` covers its machine. Set it in your tests. |
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `await_peer` | How long the start waits for another node to connect, in milliseconds and on top of `start_timeout`. Set it if your strategy only announces this node, as libcluster_postgres does. Default: 0. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
@@ -87,6 +88,7 @@ defmodule ClusterHost do
           | {:name, atom() | {:global, term()} | {:via, module(), term()}}
           | {:failure_detector, boolean() | [failure_detector_option()]}
           | {:readiness, boolean()}
+          | {:ignore_hold, boolean()}
           | {:start_timeout, non_neg_integer()}
           | {:await_peer, non_neg_integer()}
           | {:program, Path.t()}

@@ -53,14 +53,14 @@
 -define(DNS_STRATEGIES, [<<"dns">>, <<"kubernetes_dns">>, <<"kubernetes_dns_srv">>]).
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS,
-        [await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
-         source_prefix]).
+        [await_peer, ignore_hold, name, program, plugin_directory, readiness, restart_limits, start_timeout,
+         start_cookie, source_prefix]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
 -define(INSTANCE_OPTIONS,
-        [api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness,
-         secret, start_timeout]).
+        [api, await_peer, cluster, dns, failure_detector, ignore_hold, name, node, plugin_directory, plugins, program,
+         readiness, secret, start_timeout]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
@@ -147,8 +147,8 @@ check_option(disconnect_after, _) ->
     misplaced([disconnect_after]);
 check_option(Key, Ms) when Key =:= start_timeout; Key =:= await_peer ->
     is_integer(Ms) andalso Ms >= 0 orelse invalid([Key], "expected a number of milliseconds", []);
-check_option(readiness, Value) when not is_boolean(Value) ->
-    invalid([readiness], "expected true or false", []);
+check_option(Key, Value) when (Key =:= readiness orelse Key =:= ignore_hold), not is_boolean(Value) ->
+    invalid([Key], "expected true or false", []);
 check_option(name, Name) when not is_atom(Name), not is_tuple(Name) ->
     invalid([name], "expected an atom, such as Shop.Cluster", []);
 check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
@@ -283,6 +283,7 @@ priv_directory() ->
             protocols := [pos_integer()],
             erlang := true,
             ignore_sigterm := true,
+            ignore_hold := boolean(),
             config := map(),
             optional := [path()]
            }.
@@ -298,6 +299,7 @@ start_message(Options) ->
       protocols => ?PROTOCOLS,
       erlang => true,
       ignore_sigterm => true,
+      ignore_hold => maps:get(ignore_hold, Options, false),
       config => value([], Config),
       optional => [ [topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths ]
      }.

@@ -89,6 +89,20 @@ defmodule ServicesTest do
     refute web.name in Keyword.values(events(a))
   end
 
+  test "a node is no endpoint while its machine is held, unless it ignores that", %{tmp_dir: directory} do
+    file = Path.join(directory, "hold")
+    File.write!(file, "replacing a disk\n")
+    machine = [env: [{~c"CLUSTER_HOST_HOLD_FILE", to_charlist(file)}]]
+
+    a = start_clustered("a", @cluster ++ [node: [service: "shop", port: 4001], ignore_hold: true], machine)
+    b = start_clustered("b", @cluster ++ [node: [service: "shop", port: 4002]], machine)
+    wait_until(fn -> match?(%{state: :leaving}, member(a, b)) end)
+    wait_for_endpoints(a, "shop", [4001])
+
+    File.rm!(file)
+    wait_for_endpoints(a, "shop", [4001, 4002])
+  end
+
   test "an application with another cookie is an endpoint while it serves" do
     a = start_clustered("a", @cluster)
     b = start("b")

@@ -345,6 +345,9 @@ File.mkdir!(scratch)
 System.put_env("TMPDIR", scratch)
 System.at_exit(fn _ -> File.rm_rf(scratch) end)
 
+# The machine that runs the tests may be held.
+System.put_env("CLUSTER_HOST_HOLD_FILE", Path.join(scratch, "no-hold"))
+
 # `make lab SUITE=newest-otp` includes the tests that need Gleam, PostgreSQL, Mnesia or SASL, and `make test-long`
 # those that need rebar3. `make lab SUITE=elixir OPTIONS="--only deploys"` runs the long series of deploys.
 ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3, :deploys])

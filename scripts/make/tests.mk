@@ -6,6 +6,8 @@ export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
 export PROPTEST_RNG_SEED ?= 1
 # By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
 export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
+# The machine that runs the tests may be held, which would take their Elixir and Rust nodes out of rotation.
+export CLUSTER_HOST_HOLD_FILE :=
 
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,"$$TARGET_ROOT"/real/%/bin,servers kubectl postgres nginx caddy python))
 REAL_BEAM := "$$TARGET_ROOT"/real/beam/bin

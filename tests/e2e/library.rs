@@ -22,7 +22,10 @@ use crate::{
 const SECRET: &str = "a secret for the tests";
 
 fn node() -> ClusterBuilder {
-    Cluster::builder("library", Secret::inline(SECRET)).service("cache", 8080).bind(([127, 0, 0, 1], 0))
+    Cluster::builder("library", Secret::inline(SECRET))
+        .ignore_hold(true)
+        .service("cache", 8080)
+        .bind(([127, 0, 0, 1], 0))
 }
 
 fn wait_up(cluster: &Cluster, count: usize) {
@@ -63,7 +66,8 @@ fn long_an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
         lab::ip(1, "link delete eth0");
 
         lab.within(1, || {
-            let with_seed = |seed| Cluster::builder("laptop", Secret::inline(SECRET)).seeds([seed]);
+            let with_seed =
+                |seed| Cluster::builder("laptop", Secret::inline(SECRET)).ignore_hold(true).seeds([seed]);
             let first = with_seed("127.0.0.1").service("cache", 8001).start().unwrap();
             let _second = with_seed("127.0.0.1").service("cache", 8002).start().unwrap();
             wait_up(&first, 2);
@@ -85,7 +89,9 @@ fn long_gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_rout
         let nodes = [1, 2].map(|machine| {
             lab::ip(machine, vpn);
             let topology = config.clone().resolve(&[strategy_gossip::plugin()]).unwrap();
-            let node = Cluster::builder("library", Secret::inline(SECRET)).address(lab.address(machine));
+            let node = Cluster::builder("library", Secret::inline(SECRET))
+                .ignore_hold(true)
+                .address(lab.address(machine));
             lab.within(machine, || node.topology("default", topology).start().unwrap())
         });
         for node in &nodes {
@@ -102,7 +108,8 @@ fn long_exec_disconnects_an_unreachable_member_unless_it_is_to_keep_it() {
             let journal = |word| json!(["sh", "-c", format!("echo {word} $0 >> /run/journal-{machine}")]);
             let options = json!({ "connect": ["true"], "disconnect": journal("disconnect"), "keep_unreachable": keeps });
             let exec = Configured::linked(connectors::plugin(), ExportKind::Connector, "exec", options);
-            let node = Cluster::builder("library", Secret::inline(SECRET)).service("cache", 8080);
+            let node =
+                Cluster::builder("library", Secret::inline(SECRET)).ignore_hold(true).service("cache", 8080);
             lab.within(machine, || node.seeds([lab.address(1).to_string()]).connector(exec).start().unwrap())
         };
         let closing = start(1, false);
@@ -207,7 +214,8 @@ fn long_the_config_file_picks_the_network_of_a_machine_that_has_none_or_several(
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_node_that_starts_right_after_another_was_dropped_gets_the_same_default_port() {
     lab::run(0, |_| {
-        let builder = Cluster::builder("library", Secret::inline(SECRET)).seeds(["127.0.0.1"]);
+        let builder =
+            Cluster::builder("library", Secret::inline(SECRET)).ignore_hold(true).seeds(["127.0.0.1"]);
         let _peer = builder.clone().start().unwrap();
         for _ in 0..3 {
             let node = builder.clone().start().unwrap();
@@ -228,7 +236,8 @@ fn a_node_without_a_service_follows_a_kubernetes_service() {
     let topology =
         toml::from_str::<TopologyConfig>(&text).unwrap().resolve(&[strategy_k8s::plugin()]).unwrap();
 
-    let balancer = Cluster::builder("library", Secret::inline(SECRET)).bind(([127, 0, 0, 1], 0));
+    let balancer =
+        Cluster::builder("library", Secret::inline(SECRET)).ignore_hold(true).bind(([127, 0, 0, 1], 0));
     let _balancer = balancer.topology("default", topology).start().unwrap();
     site.await_watch();
 }

@@ -67,6 +67,9 @@ pub(super) struct StartMessage {
     /// parent process needs the daemon until it has finished its own work.
     #[serde(default)]
     pub(super) ignore_sigterm: bool,
+    /// Whether the node keeps serving while its machine is held.
+    #[serde(default)]
+    pub(super) ignore_hold: bool,
     /// Keys from a newer version.
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,

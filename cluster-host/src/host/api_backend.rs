@@ -126,7 +126,13 @@ impl Backend for HostHandle {
     }
 
     fn machine_hold(&self) -> Option<String> {
-        self.holds.as_ref()?.reason(&HoldName::Machine)
+        match &self.holds {
+            Some(files) => files.reason(&HoldName::Machine),
+            // A node that is part of its application has no other hold.
+            None => {
+                self.members().local()?.attributes.get(cluster_core::MAINTENANCE_ATTRIBUTE).map(str::to_owned)
+            }
+        }
     }
 
     fn hold_files(&self) -> Vec<(HoldName, PathBuf)> {

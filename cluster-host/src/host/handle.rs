@@ -50,7 +50,7 @@ pub(crate) struct HostHandle {
     pub(super) crashed_after: Option<u64>,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
-    /// `None` in a child process and in the library, which can't be held.
+    /// `None` in a child process and in the library, which only follow the machine's hold.
     pub(super) holds: Option<HoldFiles>,
     pub(super) started_at: Instant,
     pub(super) counters: Arc<Counters>,

@@ -14,6 +14,7 @@ use crate::{
     driver::{DetectorIo, Doorbell, Driver, Sockets},
     error::StartError,
     holds::Holds,
+    machine_hold::MachineHold,
     net::Interfaces,
     platform::Alarm,
     runtime_thread::RuntimeThread,
@@ -33,6 +34,7 @@ pub struct EngineBuilder {
     alarm: Alarm,
     restored: Option<Restored>,
     node: NodeStart,
+    machine_hold: Option<MachineHold>,
 }
 
 /// What an earlier engine has left behind, besides the members in its log.
@@ -86,7 +88,15 @@ impl EngineBuilder {
         let on_thread = thread.enter();
         let alarm = Alarm::new().map_err(StartError::Thread)?;
         drop(on_thread);
-        Ok(Self { desired, port, thread, alarm, restored: None, node: NodeStart::default() })
+        Ok(Self {
+            desired,
+            port,
+            thread,
+            alarm,
+            restored: None,
+            node: NodeStart::default(),
+            machine_hold: None,
+        })
     }
 
     /// Takes over the members of an earlier engine, so that the restart causes no events.
@@ -131,6 +141,12 @@ impl EngineBuilder {
         self
     }
 
+    /// Makes the node follow the machine's hold from its start. That's for a caller that doesn't keep any holds itself.
+    #[must_use]
+    pub fn with_machine_hold(self, machine_hold: Option<MachineHold>) -> Self {
+        Self { machine_hold, ..self }
+    }
+
     /// Sets whether the application starts out [ready](EngineHandle::set_ready), as it does by default.
     #[must_use]
     pub fn with_ready(mut self, is_ready: bool) -> Self {
@@ -140,7 +156,8 @@ impl EngineBuilder {
 
     /// Starts the engine on its own thread, with the members that are in the log of `events`.
     pub fn start(self, events: EventWriter) -> Engine {
-        let Self { desired, port, thread, alarm, mut restored, node } = self;
+        let Self { desired, port, thread, alarm, mut restored, mut node, machine_hold } = self;
+        node.holds.extend(machine_hold.iter().flat_map(MachineHold::holds));
         let (sockets, port) = port.unzip();
         let peer_store = restored.as_mut().and_then(|restored| restored.peers.take());
         let peers = peer_store.as_ref().map(|store| store.saved());
@@ -179,6 +196,9 @@ impl EngineBuilder {
             change_turn: Arc::default(),
         };
         let driver = Driver::new(controller, events, doorbell, alarm, handle.ready.subscribe(), detector);
+        if let Some(hold) = machine_hold {
+            tokio::spawn(hold.follow(handle.clone()).in_current_span());
+        }
         drop(on_thread);
 
         let (stop, stopping) = watch::channel(None);

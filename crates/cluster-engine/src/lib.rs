@@ -30,6 +30,7 @@ mod holds;
 mod identity;
 pub mod limits;
 mod local_id;
+mod machine_hold;
 pub mod net;
 mod platform;
 mod requested_services;
@@ -65,6 +66,7 @@ pub use self::{
     holds::{HoldName, Holds},
     identity::Identity,
     local_id::LocalId,
+    machine_hold::MachineHold,
     requested_services::RequestedServices,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},

@@ -15,7 +15,7 @@ use cluster_core::{
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_types::{Secret, plugin::Configured};
 use libcluster_engine::{
-    DesiredNode, DesiredState, DetectorOptions, EngineBuilder, EventWriter, Sockets, StartError,
+    DesiredNode, DesiredState, DetectorOptions, EngineBuilder, EventWriter, MachineHold, Sockets, StartError,
     limits::{PORT_DEFAULT, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
     net::{
         ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, is_absent,
@@ -53,6 +53,7 @@ pub struct ClusterBuilder {
     advertise: Option<SocketAddr>,
     timeout: Duration,
     is_ready: bool,
+    ignores_hold: bool,
     default_topology: Option<Topology>,
     /// Whether `seeds` was called. The first node of a cluster passes an empty list.
     uses_seeds: bool,
@@ -79,6 +80,7 @@ impl Cluster {
             advertise: None,
             timeout: TIMEOUT_DEFAULT,
             is_ready: true,
+            ignores_hold: false,
             default_topology: None,
             uses_seeds: false,
             topologies: Vec::new(),
@@ -141,6 +143,16 @@ impl ClusterBuilder {
     /// [`Cluster::set_ready`].
     pub fn ready(mut self, is_ready: bool) -> Self {
         self.is_ready = is_ready;
+        self
+    }
+
+    /// Sets whether the node keeps serving while its machine is held, as it should in your tests.
+    ///
+    /// By default, `cluster-host hold` makes the node `leaving` until that's canceled. The node reads the file `hold` in
+    /// `/var/lib/cluster-host-machine` and in `~/.local/state/cluster-host`, or else the one in `$CLUSTER_HOST_HOLD_FILE`. If that
+    /// variable is empty, it ignores the hold too.
+    pub fn ignore_hold(mut self, ignores_hold: bool) -> Self {
+        self.ignores_hold = ignores_hold;
         self
     }
 
@@ -269,6 +281,7 @@ impl ClusterBuilder {
 
         let engine = EngineBuilder::with_sockets(desired, thread, Some(sockets))?
             .with_ready(self.is_ready)
+            .with_machine_hold(if self.ignores_hold { None } else { MachineHold::read() })
             .start(EventWriter::starting_with(Snapshot::default()));
         Ok(Cluster { engine, node: listing, local_addr, timer, _drop_notice: drop_notice })
     }

@@ -13,8 +13,8 @@ defmodule ClusterHost.Strategy do
   libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
 
   libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
-  `readiness`, `start_timeout`, `await_peer`, `name`, `cluster`, `secret`, `node`, `api`, `dns`, `plugins`, `program` and
-  `plugin_directory`. libcluster drops them anywhere else. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`,
+  `readiness`, `ignore_hold`, `start_timeout`, `await_peer`, `name`, `cluster`, `secret`, `node`, `api`, `dns`, `plugins`,
+  `program` and `plugin_directory`. libcluster drops them anywhere else. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`,
   whose other topologies would connect nodes too early after an outage.
 
   To join through seeds, write `config: [cluster: "production", seeds: ["10.0.0.2"], failure_detector: true]`. Name the topology

@@ -34,7 +34,8 @@ impl Site {
 
     /// Adds an instance of `web`, and waits until it's up.
     fn add(&self, name: &str, port: u16, zone: &str) -> Cluster {
-        let builder = Cluster::builder(&format!("questions-{}", self.port), Secret::inline(SECRET));
+        let builder =
+            Cluster::builder(&format!("questions-{}", self.port), Secret::inline(SECRET)).ignore_hold(true);
         let builder = builder.bind(([127, 0, 0, 1], 0)).seeds([format!("127.0.0.1:{}", self.port)]);
         let node = builder.name(name).service("web", port).attribute("zone", zone).start().unwrap();
         let name = node.name().as_str();
@@ -136,7 +137,7 @@ fn doctor_examines_only_the_node_that_it_is_asked_about() {
 }
 
 #[test]
-fn a_hold_names_the_members_on_the_machine_that_still_serve() {
+fn a_hold_names_the_members_on_the_machine_that_ignore_it() {
     let site = Site::with_node();
     assert_eq!(site.ask("hold").1.lines().next(), Some("this machine is held"));
 

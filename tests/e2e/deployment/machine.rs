@@ -89,6 +89,49 @@ fn as_root_only_a_file_of_the_daemons_user_or_root_holds_the_machine() {
     recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));
 }
 
+#[test]
+#[ignore = "needs namespaces, root"]
+fn as_root_an_application_of_another_user_follows_the_services_hold() {
+    let script = r#"
+        mount -t tmpfs -o mode=1777 none /run
+        install "$0" /run/program
+        mode=$(sed -n 's/^StateDirectoryMode=//p' "$1")
+        mount -t tmpfs -o mode=755 none /var/lib
+        install -d -o 901 -m "$mode" /var/lib/cluster-host /var/lib/cluster-host-machine
+        ip link set lo up
+        cd /run
+        common='"cluster": "shop", "secret": "the secret of the tests", "seeds": ["127.0.0.1"]'
+        printf '%s\n' 'cluster = "shop"' 'secret = "the secret of the tests"' 'seeds = ["127.0.0.1"]' \
+            'services.web = { port = 8080, interface = "lo" }' > cluster.toml
+        chmod 644 cluster.toml
+        unset CLUSTER_HOST_HOLD_FILE
+        export CLUSTER_HOST_API=unix:/run/api
+        umask 077
+
+        STATE_DIRECTORY=/var/lib/cluster-host:/var/lib/cluster-host-machine setpriv --reuid 901 --regid 901 --clear-groups \
+            ./program run --config cluster.toml --listen unix:/run/api &
+        ./program wait --members 1 --service web
+        ./program hold --instance web
+        ./program hold --reason disk
+
+        application='setpriv --reuid 902 --regid 902 --clear-groups'
+        node='"node": {"service": "shop", "port": 4000, "interface": "lo"}'
+        (echo "{\"incarnation\": 1, \"config\": {$common, $node}}"; sleep infinity) | $application ./program run --stdio > /dev/null &
+        ./program wait --members 1 --service shop --state leaving --attribute maintenance=disk
+        ./program hold --cancel
+        ./program wait --members 1 --service shop
+        ./program hold
+
+        readable=$(find /var/lib -mindepth 1 -exec $application test -r {} ';' -print)
+        test "$readable" = /var/lib/cluster-host-machine/hold
+    "#;
+    let program = env!("CARGO_BIN_EXE_cluster-host-bare");
+    let unit = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/systemd/cluster-host.service");
+    recipe::output(
+        Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program, unit]),
+    );
+}
+
 /// The check hangs during the drain, so only the request itself can record the application's socket.
 #[test]
 fn a_drain_ends_with_a_restart_that_follows_at_once() {

@@ -21,6 +21,7 @@ fn the_guide_shows_the_code_that_is_tested() {
 fn long_the_guides_server_drains_on_sigterm() {
     lab::run(0, |_| {
         let node = libcluster::Cluster::builder("guide", Secret::inline("a secret for the tests"))
+            .ignore_hold(true)
             .service("cache", 8080);
         let node = node.seeds(["127.0.0.1"]);
         let peer = node.clone().start().unwrap();

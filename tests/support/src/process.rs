@@ -32,6 +32,8 @@ pub struct Process {
 pub fn tied(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+    // The machine that runs the tests may be held.
+    command.env("CLUSTER_HOST_HOLD_FILE", "");
     command
 }
 

@@ -9,6 +9,8 @@
 
 mod connections;
 mod discovery;
+#[cfg(unix)]
+mod hold;
 mod membership;
 mod settings;
 mod waits;
@@ -21,6 +23,7 @@ use test_support::DEADLINE;
 /// Returns a builder for a node. The timeout is long, so that a busy machine gets nobody reported.
 fn node(cluster: &str) -> ClusterBuilder {
     Cluster::builder(cluster, Secret::inline("a secret for the tests"))
+        .ignore_hold(true)
         .bind(([127, 0, 0, 1], 0))
         .timeout(Duration::from_secs(5))
 }

@@ -159,6 +159,7 @@ async fn nodes_that_accept_each_others_secret_join() {
     let [old, new] = ["the secret of last year", "the secret of this year"].map(Secret::inline);
     let builder = |own: &Secret, other: &Secret| {
         libcluster::Cluster::builder("rotation", own.clone())
+            .ignore_hold(true)
             .accept_secret(other.clone())
             .bind(([127, 0, 0, 1], 0))
     };
@@ -172,7 +173,7 @@ async fn nodes_that_accept_each_others_secret_join() {
 async fn running_nodes_rotate_their_secret_without_losing_each_other() {
     let [old, new] = ["the secret of last year", "the secret of this year"].map(Secret::inline);
     let builder = |secret: &Secret| {
-        let builder = libcluster::Cluster::builder("live-rotation", secret.clone());
+        let builder = libcluster::Cluster::builder("live-rotation", secret.clone()).ignore_hold(true);
         builder.bind(([127, 0, 0, 1], 0)).timeout(Duration::from_secs(5))
     };
     let first = builder(&old).start().unwrap();

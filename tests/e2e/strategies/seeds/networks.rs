@@ -51,7 +51,8 @@ fn long_each_daemon_hands_out_an_address_that_it_can_reach() {
         add_second_network(lab);
         let node = "node = { service = 'web', port = 80, interface = '*' }";
         let seed = start(lab, 1, "10.77.0.1", node);
-        let builder = Cluster::builder("production", Secret::inline(SECRET)).service("web", 80);
+        let builder =
+            Cluster::builder("production", Secret::inline(SECRET)).ignore_hold(true).service("web", 80);
         let builder = builder.interface("*").seeds(["10.77.0.1"]).timeout(Duration::from_secs(5));
         let _library = lab.within(2, || builder.start().unwrap());
         seed.wait_up(&["web@10.77.0.1", "web@10.77.0.2"]);
@@ -238,7 +239,10 @@ fn long_a_laptop_with_a_vpn_runs_a_cluster_on_loopback() {
         let daemon = start(lab, 1, "127.0.0.1", "node.service = 'one'");
         daemon.wait_up(&["one@127.0.0.1"]);
 
-        let builder = Cluster::builder("production", Secret::inline(SECRET)).name("two").seeds(["localhost"]);
+        let builder = Cluster::builder("production", Secret::inline(SECRET))
+            .ignore_hold(true)
+            .name("two")
+            .seeds(["localhost"]);
         let _library = lab.within(1, || builder.start().unwrap());
         daemon.wait_up(&["one@127.0.0.1", "two@127.0.0.1"]);
     });
