@@ -60,7 +60,8 @@ pub struct TopologySpec {
     pub parts_may_be_empty: bool,
     /// How many nodes the strategy may report, which bounds memory. A longer list is refused. Where nodes arrive one at
     /// a time, new ones are ignored instead, and those that have been silent longest are removed. Together with the
-    /// nodes that the lists have dropped, a topology has at most twice as many.
+    /// nodes that the lists have dropped, a topology has at most twice as many, or four times while a part of its source
+    /// hasn't answered since a restart or a reload.
     pub members_max: usize,
 }
 
@@ -475,6 +476,7 @@ impl Topology {
         self.nodes.update_all(|node| {
             node.reported_at = node.renewed_at(&self.parts);
             node.listed_by = ListedBy::Unknown;
+            node.lacked_by.clear();
         });
         self.parts = Parts::default();
         self.trouble = Trouble::None;

@@ -96,6 +96,24 @@ fn a_daemon_has_the_right_members_once_its_source_is_right() {
     check(48, histories(8, vec![0, 1, 1, 3, 12], endings));
 }
 
+/// After the reload, the first part's list arrives at a full topology, while nothing says which nodes the second one has.
+#[test]
+fn a_listed_node_survives_a_reload_of_a_full_topology_whose_part_is_refused() {
+    let steps = [
+        Step::Answer(0, Answer::Empty),
+        Step::Deploy(FLEET, End::Goodbye),
+        Step::Deploy(FLEET, End::Goodbye),
+        Step::Answer(1, Answer::Oversized),
+        Step::Reload,
+    ];
+    run(&History {
+        seed: 0,
+        setup: Setup { connector: None, detects: false, parts: 2, polls: false },
+        steps: steps.map(|step| (step, 0)).into(),
+        ending: Ending::Complete,
+    });
+}
+
 #[test]
 #[ignore = "make sim"]
 fn sim_a_daemon_has_the_right_members_after_any_history() {
