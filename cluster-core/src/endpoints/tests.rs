@@ -9,7 +9,8 @@ use super::{EndpointCount, Instances, Selected};
 use crate::{
     Backoff,
     Liveness::{self, Frozen, Stopped, Unreachable},
-    Membership, Node, NodeName, Now, Observation, Report, Scope, ServiceQuery, Snapshot, TopologyName, View,
+    Member, Membership, Node, NodeName, Now, Observation, Report, Scope, ServiceQuery, Snapshot,
+    TopologyName, View,
     membership::{
         ConnectionLifetime, ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent,
         SeedStatus, TestedHosts, TopologyMode, TopologySpec,
@@ -815,4 +816,29 @@ fn a_query_skips_the_unanswered_members_that_cannot_matter_to_it() {
     // Nor do their timers wake the streams and caches of other services.
     let web = Instances::Service { name: "w", tag: None };
     assert_eq!(Selected::expiry(&snapshot, web, daemon.now.instant), None);
+}
+
+#[test]
+fn a_preference_takes_its_value_from_the_services_if_the_daemons_node_has_none() {
+    let preferred = |own: Node, zones: &[&str]| {
+        let mut daemon = in_two_zones();
+        daemon.membership.set_local(own, daemon.now);
+        let mut snapshot = daemon.membership.snapshot();
+        for (index, zone) in zones.iter().enumerate() {
+            let mut service = Member::clone(&snapshot.members["w4@10.0.0.4"]);
+            service.name = format!("service{index}@10.0.0.3").parse().unwrap();
+            service.attributes = [("service", "s"), ("zone", *zone)].into_iter().collect();
+            service.evidence.instance = Some(service.name.basename().into());
+            snapshot.members.insert(service.into());
+        }
+
+        let query = ServiceQuery::from("d").prefer("zone");
+        let selected = Selected::for_query(&snapshot, &query, daemon.now.instant).unwrap();
+        Vec::from_iter(selected.endpoints.iter().map(|(member, _)| member.name.basename())).join(" ")
+    };
+
+    assert_eq!(preferred(node("w3"), &["b", "b"]), "d2");
+    assert_eq!(preferred(node("w3"), &["b", "c"]), "d2", "each of their zones is nearby");
+    assert_eq!(preferred(zoned("w3", "a"), &["b"]), "d1", "the daemon's node decides");
+    assert_eq!(preferred(node("w3"), &[]), "d1 d2");
 }

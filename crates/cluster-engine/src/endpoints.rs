@@ -93,8 +93,8 @@ impl Followers {
         }
 
         let [old_attributes, new_attributes] =
-            [&old, &*snapshot].map(|it| it.local().map(|local| &local.attributes));
-        if old_attributes != new_attributes {
+            [&old, &*snapshot].map(|it| it.locals().map(|local| &local.attributes));
+        if old_attributes.ne(new_attributes) {
             by_service.values().filter(|service| service.prefers_local_value()).for_each(wake);
         }
     }
@@ -140,7 +140,7 @@ impl Followers {
 }
 
 impl FollowedService {
-    /// Whether a query prefers the instances that share one of the local node's attributes.
+    /// Whether a query prefers the instances that share an attribute with the local nodes.
     fn prefers_local_value(&self) -> bool {
         let mut lists = self.lists.iter().filter_map(Weak::upgrade);
         lists.any(|list| list.query.prefer.as_ref().is_some_and(|preference| preference.value.is_none()))
