@@ -21,6 +21,7 @@
 //! `members_max`, and is never shown as missing.
 
 mod answers;
+mod first_probes;
 mod learning;
 mod node_table;
 mod parts;
@@ -30,6 +31,7 @@ mod reported_node;
 mod topology;
 
 pub use self::{
+    first_probes::SERVICES_WAIT_MAX,
     learning::SeedEvent,
     prune::PrunePolicy,
     report::ReportRefused,

@@ -43,6 +43,9 @@ pub struct Reach {
     pub(crate) is_local_serving: bool,
     /// Topologies whose seeds haven't led the daemon to its cluster.
     pub(crate) unjoined: Vec<TopologyName>,
+    /// Topologies that have only just answered, and whose daemons haven't all delivered their services. Each has the time
+    /// at which we stop waiting.
+    pub(crate) awaited_services: Vec<(TopologyName, Instant)>,
     /// See [`Snapshot::awaits_seeds`](crate::Snapshot::awaits_seeds).
     pub(crate) awaits_seeds: bool,
     /// Whether a member on another machine is reached.

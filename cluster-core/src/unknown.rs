@@ -103,6 +103,12 @@ impl Scope<'_> {
             }
         }
 
+        // A daemon's node can be up, by its heartbeats or from the saved state, before its services are known.
+        let mut awaited = reach.awaited_services.iter().filter(|(_, until)| now < *until);
+        if !self.has_answer && awaited.any(|(name, _)| (self.is_source)(name)) {
+            return Some(Unknown::Pending);
+        }
+
         if !self.members.is_empty() {
             return None;
         }

@@ -14,6 +14,7 @@ use tracing::debug;
 
 use super::{
     answers::Answers,
+    first_probes::FirstProbes,
     node_table::NodeTable,
     parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
@@ -97,6 +98,7 @@ pub(crate) struct Topology {
     pub(super) nodes: NodeTable,
     /// It's only kept up to date with [`TopologySpec::expects_answers`].
     pub(crate) answers: Answers,
+    pub(crate) first_probes: FirstProbes,
     pub(super) parts: Parts,
     pub(super) trouble: Trouble,
     /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
@@ -205,6 +207,7 @@ impl Topology {
             spec,
             nodes: NodeTable::default(),
             answers: Answers::default(),
+            first_probes: FirstProbes::default(),
             parts: Parts::default(),
             trouble: Trouble::None,
             awaits_list: true,
@@ -286,6 +289,15 @@ impl Topology {
 
     pub(crate) fn has_answered(&self) -> bool {
         self.has_answered
+    }
+
+    /// Returns until when the daemon waits for the services of this topology's nodes, if it does. Call it after each input,
+    /// because the wait begins as soon as the nodes are known.
+    pub(crate) fn await_services(&mut self, now: Instant) -> Option<Instant> {
+        if self.has_answered {
+            self.first_probes.begin(now);
+        }
+        self.first_probes.awaited_until(now)
     }
 
     pub(crate) fn awaits_list(&self) -> bool {
@@ -422,6 +434,7 @@ impl Topology {
     pub(crate) fn remove(&mut self, node: &NodeName) {
         self.set_removal(node, None);
         self.answers.set(node, None);
+        self.first_probes.set(node, false);
         let removed = self.nodes.remove(node);
         if self.is_local(node) {
             self.removed_local = removed;
@@ -715,6 +728,8 @@ impl Topology {
     pub(super) fn end_wait_for_list(&mut self, now: Instant) {
         if self.awaits_list {
             self.awaits_list = false;
+            // The list may have daemons that the saved state, or the last source, didn't have.
+            self.first_probes.reset();
             self.listening_since = self.listening_since.map(|_| now);
         }
     }

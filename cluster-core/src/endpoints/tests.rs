@@ -239,7 +239,7 @@ fn the_last_lost_instances_stay_for_30_s() {
     // These have left while the daemon did not run.
     Daemon::formed(None)
         .restart()
-        .answer("w3")
+        .answer("w3 w4")
         .lose("d1 d2", Liveness::Unanswered)
         .check("d", "1 2 stale")
         .wait(3)
@@ -841,4 +841,64 @@ fn a_preference_takes_its_value_from_the_services_if_the_daemons_node_has_none()
     assert_eq!(preferred(node("w3"), &["b", "c"]), "d2", "each of their zones is nearby");
     assert_eq!(preferred(zoned("w3", "a"), &["b"]), "d1", "the daemon's node decides");
     assert_eq!(preferred(node("w3"), &[]), "d1 d2");
+}
+
+/// Starts a daemon whose registry has the node of one other daemon, and answers after this many seconds.
+fn with_registry(saved: Snapshot, seconds: u64) -> Daemon {
+    let mut daemon = Daemon::start(None, saved, start_time());
+    let mode = TopologyMode::Heartbeats;
+    let spec = TopologySpec { mode, uses_failure_detector: true, ..TopologySpec::new(topology()) };
+    daemon.membership.change_topology(spec, daemon.now);
+    daemon.wait(seconds);
+    register(&mut daemon, "w3");
+    daemon
+}
+
+fn register(daemon: &mut Daemon, nodes: &str) {
+    let rows = View::complete(nodes.split(' ').map(node));
+    daemon.membership.handle_report(&topology(), Report::Reset(rows), daemon.now).unwrap();
+}
+
+#[test]
+fn at_a_start_an_empty_answer_is_unknown_until_the_registered_daemons_have_delivered_their_services() {
+    let mut daemon = with_registry(Snapshot::default(), 0);
+    daemon.check("w", "3").check("d", "unknown").wait(5).check("d", "unknown");
+
+    let service = node("d3").attribute(crate::DAEMON_ATTRIBUTE, name("w3").as_str());
+    daemon.answer("w3");
+    daemon.membership.handle_service(&name("d3"), Observation::Alive(service), &name("w3"), daemon.now);
+    daemon.check("d", "3").check("typo", "");
+}
+
+#[test]
+fn the_wait_for_a_daemons_services_ends_with_its_answer_or_after_10_s() {
+    let start = |seconds| with_registry(Snapshot::default(), seconds);
+    start(0).check("d", "unknown").answer("w3").check("d", "");
+    for delay in [0, 60] {
+        start(delay).wait(9).check("d", "unknown").wait(1).check("d", "");
+    }
+}
+
+#[test]
+fn a_missed_first_probe_ends_the_wait_for_services_unless_the_daemon_shows_other_signs_of_life() {
+    let mut listed = Daemon::formed(None);
+    listed.restart().list().answer("d1 d2 w3").wait(3).check("typo", "unknown");
+    listed.lose("w4", Liveness::Unanswered).check("typo", "");
+
+    let mut registered = with_registry(Snapshot::default(), 0);
+    registered.lose("w3", Liveness::Unanswered).wait(9).check("d", "unknown").wait(1).check("d", "");
+}
+
+#[test]
+fn a_restarted_daemon_waits_for_the_services_that_were_added_meanwhile() {
+    let saved = with_registry(Snapshot::default(), 0).answer("w3").membership.snapshot();
+    with_registry(saved, 0).check("w", "3").check("d", "unknown").answer("w3").check("d", "");
+}
+
+#[test]
+fn a_daemon_that_registers_later_makes_no_answer_unknown() {
+    let mut daemon = with_registry(Snapshot::default(), 0);
+    daemon.answer("w3").wait(60);
+    register(&mut daemon, "w3 w4");
+    daemon.check("d", "");
 }

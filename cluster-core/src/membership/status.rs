@@ -27,6 +27,13 @@ impl Membership {
         self.overview.reach.unjoined = unjoined.map(|(name, _)| name.clone()).collect();
         self.overview.reach.awaits_seeds = self.topologies.values().any(Topology::awaits_seeds);
 
+        self.overview.reach.awaited_services.clear();
+        for (name, topology) in &mut self.topologies {
+            if let Some(until) = topology.await_services(now.instant) {
+                self.overview.reach.awaited_services.push((name.clone(), until));
+            }
+        }
+
         // This runs after every input, so it must not read the nodes of the topologies that the input didn't touch.
         let missing = Vec::from_iter(self.topologies.values_mut().map(Topology::take_missing));
         let mut changed = Vec::new();

@@ -80,7 +80,8 @@ pub(super) enum CandidateOrigin<'a> {
 
 #[derive(Debug)]
 pub(super) struct Candidate {
-    since: Instant,
+    /// When its [`CANDIDATE_TIME`] began.
+    pub(super) since: Instant,
     has_joined: bool,
 }
 

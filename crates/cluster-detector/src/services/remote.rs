@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Node, NodeName, Observation};
+use cluster_core::{Node, NodeName, Observation, membership::SERVICES_WAIT_MAX};
 
 use super::list::{IncomingPages, ServiceList};
 
@@ -36,6 +36,8 @@ pub(super) struct ListRequest {
     /// When to ask for it next.
     pub(super) due: Instant,
     wait: Duration,
+    /// Since when the list has been missing.
+    since: Instant,
 }
 
 impl RemoteServices {
@@ -82,7 +84,12 @@ impl RemoteServices {
 impl ListRequest {
     /// Plans the first request. A peer sends its changes unasked, so only one whose list we have never had is asked at once.
     pub(super) fn new(has_list: bool, now: Instant) -> Self {
-        Self { due: if has_list { now + REQUEST_WAIT_MIN } else { now }, wait: REQUEST_WAIT_MIN }
+        Self { due: if has_list { now + REQUEST_WAIT_MIN } else { now }, wait: REQUEST_WAIT_MIN, since: now }
+    }
+
+    /// Whether the peer's own answer has waited long enough for the list.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.since + SERVICES_WAIT_MAX
     }
 
     pub(super) fn postpone(&mut self, now: Instant) {
