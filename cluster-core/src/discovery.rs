@@ -8,6 +8,7 @@
 //! |---|---|
 //! | is reported | `Confirmed` |
 //! | answers the failure detector, after it was learned from a seed | `Confirmed`, until it stops answering |
+//! | is a [service](services) whose daemon answers | `Confirmed`, whatever the lists say |
 //! | is missing from a complete answer | `Missing`; if it was leaving or not ready, it has left |
 //! | is lacking from any list, complete or not | *unlisted* too, which lets a goodbye, an operator or an hour down remove it |
 //! | is not reported again within its time to live | `Silent` |
@@ -28,6 +29,7 @@ mod parts;
 mod prune;
 mod report;
 mod reported_node;
+mod services;
 mod topology;
 
 pub use self::{

@@ -23,14 +23,17 @@ struct NodeIndex {
     unconfirmed: BTreeSet<NodeName>,
     kept_while_empty: BTreeSet<NodeName>,
     removals: Queue,
+    /// The services of each daemon. No set is empty.
+    services: BTreeMap<NodeName, BTreeSet<NodeName>>,
 }
 
 /// Where a node belongs in the [`NodeIndex`]. The default is nowhere.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct NodeKeys {
     is_unconfirmed: bool,
     is_kept_while_empty: bool,
     removed_at: Option<Instant>,
+    daemon: Option<NodeName>,
 }
 
 impl NodeTable {
@@ -51,11 +54,20 @@ impl NodeTable {
         self.nodes.values()
     }
 
-    /// Returns the last node before a name, and the first one from that name on.
-    pub(super) fn neighbors(&self, name: &NodeName) -> impl Iterator<Item = (&NodeName, &ReportedNode)> {
-        let before = self.nodes.range::<NodeName, _>(..name).next_back();
-        let after = self.nodes.range::<NodeName, _>(name..).next();
+    /// Returns the last node before a name, and the first one from that name on, as far as they have its basename and are
+    /// no services.
+    pub(super) fn namesakes(&self, name: &NodeName) -> impl Iterator<Item = &ReportedNode> {
+        let before = self.nodes.range::<NodeName, _>(..name).rev().map(|(_, node)| node);
+        let after = self.nodes.range::<NodeName, _>(name..).map(|(_, node)| node);
+        let is_namesake = |node: &&ReportedNode| node.node.name().basename() == name.basename();
+        let before = before.take_while(is_namesake).find(|node| node.daemon.is_none());
+        let after = after.take_while(is_namesake).find(|node| node.daemon.is_none());
         before.into_iter().chain(after)
+    }
+
+    /// Returns the names of the services that are in the table with a daemon's node.
+    pub(super) fn services_of(&self, daemon: &NodeName) -> impl Iterator<Item = &NodeName> {
+        self.index.services.get(daemon).into_iter().flatten()
     }
 
     /// Returns the names of the nodes that the source doesn't confirm.
@@ -153,6 +165,21 @@ impl NodeIndex {
                 set.remove(name);
             }
         }
+
+        if old.daemon == new.daemon {
+            return;
+        }
+        if let Some(daemon) = old.daemon
+            && let Some(services) = self.services.get_mut(&daemon)
+        {
+            services.remove(name);
+            if services.is_empty() {
+                self.services.remove(&daemon);
+            }
+        }
+        if let Some(daemon) = new.daemon {
+            self.services.entry(daemon).or_default().insert(name.clone());
+        }
     }
 }
 
@@ -162,6 +189,7 @@ impl NodeKeys {
             is_unconfirmed: node.absence().is_some(),
             is_kept_while_empty: node.absence() == Some(Absence::Missing { others_since: None }),
             removed_at: node.removed_at.map(|at| at.instant),
+            daemon: node.daemon.clone(),
         }
     }
 }

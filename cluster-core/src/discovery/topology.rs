@@ -18,7 +18,7 @@ use super::{
     node_table::NodeTable,
     parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
-    reported_node::{Absence, Origin, ReportedNode, Status},
+    reported_node::{Absence, Origin, ReportedNode, Status, daemon_of},
 };
 use crate::{
     connections::{ConnectorId, Recovery},
@@ -117,6 +117,8 @@ pub(crate) struct Topology {
     pub(super) seeds: Option<SeedStatus>,
     /// Why the last report was refused, in whole or in part.
     pub(super) refusal: Option<Reason>,
+    /// Whether a list's topology had no room for the last new service.
+    pub(super) has_refused_service: bool,
     /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
     ttl: Option<Duration>,
     /// Since when reports can arrive: the strategy runs, and the daemon was not frozen.
@@ -199,6 +201,17 @@ impl TopologySpec {
     pub(crate) fn has_seeds(&self) -> bool {
         self.mode == TopologyMode::Seeds
     }
+
+    /// Whether a node is a [service](super::services) in a list's topology, which the list doesn't name.
+    pub(crate) fn is_unnamed_service(&self, node: &ReportedNode) -> bool {
+        !self.has_heartbeats() && node.daemon.is_some()
+    }
+
+    /// Whether the lists have no say about a node, because its daemon has. Without the failure detector, we never hear from
+    /// that daemon, so the lists miss the node like any other.
+    pub(super) fn leaves_to_daemon(&self, node: &ReportedNode) -> bool {
+        self.uses_failure_detector && self.is_unnamed_service(node)
+    }
 }
 
 impl Topology {
@@ -218,6 +231,7 @@ impl Topology {
             health: (Health::Starting, None),
             seeds: None,
             refusal: None,
+            has_refused_service: false,
             ttl: None,
             listening_since: None,
             expiry_due: None,
@@ -229,7 +243,8 @@ impl Topology {
     /// Returns the health that the strategy or its supervisor reported, unless we know of a more specific problem.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
         let refused_list = self.parts.iter().find_map(|(_, part)| part.refusal.as_ref());
-        let refusal = refused_list.or(self.refusal.as_ref());
+        let refused_services = self.services_refusal();
+        let refusal = refused_list.or(self.refusal.as_ref()).or(refused_services.as_ref());
         let problem = match self.health.0 {
             Health::Denied | Health::Stopped => None,
             // If the source of the seeds fails, that is the better explanation.
@@ -240,6 +255,17 @@ impl Topology {
             Some(reason) => (Health::Degraded, Some(reason.clone())),
             None => self.health.clone(),
         }
+    }
+
+    /// Explains that a list's topology ignores new services, for as long as it's full.
+    fn services_refusal(&self) -> Option<Reason> {
+        (self.has_refused_service && self.room(1) == 0).then(|| {
+            let max = self.spec.members_max;
+            Reason::new(format!("new services are ignored: the topology is full, and members_max is {max}"))
+                .with_help(
+                    "raise members_max of the topology, which also counts the listed daemons' services",
+                )
+        })
     }
 
     pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>, now: Instant) {
@@ -323,9 +349,7 @@ impl Topology {
     /// services, and has no reason to include the local node.
     fn has_namesake(&self, name: &NodeName) -> bool {
         // Names are sorted, so it's enough to look at the two neighbors.
-        self.nodes
-            .neighbors(name)
-            .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
+        self.nodes.namesakes(name).any(|node| node.status == Status::Confirmed)
     }
 
     /// Whether the strategy announces the local node, or lists it. An empty list doesn't drop it.
@@ -447,9 +471,10 @@ impl Topology {
         let absence = if saved.silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
         let node = node.with_readiness(saved.readiness);
+        let daemon = if is_heartbeat { daemon_of(&node) } else { None };
         let reported = ReportedNode::new(node, Origin::of_report(is_heartbeat), ListedBy::Unknown, now);
         let dead_at = saved.silent.then_some(now.instant);
-        self.nodes.insert(name, ReportedNode { since: saved.since, dead_at, status, ..reported });
+        self.nodes.insert(name, ReportedNode { since: saved.since, daemon, dead_at, status, ..reported });
     }
 
     /// Records that the saved state had another daemon's node in this topology, which counts as its answer.
@@ -463,7 +488,8 @@ impl Topology {
         self.forget_local();
 
         self.nodes.update_all(|node| {
-            if node.is_hearsay() {
+            // No source has reported these, so a new one changes nothing about them.
+            if node.is_hearsay() || self.spec.leaves_to_daemon(node) {
                 return;
             }
 

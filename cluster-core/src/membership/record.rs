@@ -84,6 +84,11 @@ impl Record {
         self.description.as_ref()
     }
 
+    /// Returns the description in the answers to the failure detector, while they arrive.
+    pub(super) fn answer(&self) -> Option<&Node> {
+        self.answer.as_ref()
+    }
+
     /// Chooses the newest description. `heartbeat` is the one in the current heartbeats.
     ///
     /// The failure detector is the better channel: it repairs lost updates, and notices sooner when an incarnation

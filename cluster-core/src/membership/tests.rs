@@ -18,6 +18,7 @@ mod rules;
 mod runtimes;
 mod scenario;
 mod script;
+mod services;
 mod sharing;
 mod situations;
 mod sources;

@@ -26,6 +26,8 @@ pub(crate) struct Rules {
     snapshot: Snapshot,
     /// Time of the last heartbeat of each node in each topology.
     heartbeats: BTreeMap<(&'static str, NodeName), Instant>,
+    /// The nodes in the source's last answer.
+    listed: BTreeSet<NodeName>,
     missing: BTreeMap<NodeName, Missing>,
     /// Last answer of each member to the failure detector, and whether it still answers.
     answers: BTreeMap<NodeName, (Node, bool)>,
@@ -66,6 +68,7 @@ impl Rules {
             keeps_unreachable,
             snapshot,
             heartbeats: BTreeMap::new(),
+            listed: BTreeSet::new(),
             missing: BTreeMap::new(),
             answers: BTreeMap::new(),
             unreachable: BTreeMap::new(),
@@ -103,6 +106,7 @@ impl Rules {
                 }
             }
         }
+        self.listed = listed.iter().copied().cloned().collect();
         self.step.reported.extend(listed.into_iter().map(|name| (LIST, name.clone())));
     }
 
@@ -194,6 +198,7 @@ impl Rules {
         if let Some(since) = self.answering_since {
             for (name, missing) in &self.missing {
                 let is_late = now > missing.removed_at(self.resumed_at.max(since)) + Duration::from_millis(1);
+                let is_late = is_late && !self.member(name).is_some_and(|it| self.has_daemon_in(LIST, it));
                 assert!(!is_late, "prune rule: {name} is missing, and was not removed in time");
             }
         }
@@ -284,8 +289,25 @@ impl Rules {
                     || (was_leaving && is_first_answer)
                     || (self.answering_since.is_some() && now >= missing.removed_at(self.started_at))
             });
-            assert!(is_due, "prune rule: {name} was removed too early");
+            // A service that no answer names goes with its daemon's node, its table, or an hour down (the service rule).
+            let is_unnamed = before.daemon_node().is_some() && !self.listed.contains(name);
+            let is_gone = !self.has_daemon_in(LIST, before)
+                || has_left
+                || self.step.has_exclusion
+                || (answer.is_none_or(|(_, answers)| !answers)
+                    && now >= self.started_at + Duration::from_hours(1));
+            if is_unnamed && !is_gone {
+                // Only a list that has named it can drop it, and only while it doesn't answer.
+                let answers = answer.is_some_and(|(_, answers)| *answers);
+                assert!(!answers, "service rule: {name} was removed, although its daemon is listed");
+            }
+            assert!(is_due || (is_unnamed && is_gone), "prune rule: {name} was removed too early");
         }
+    }
+
+    /// Whether a member is a service whose daemon's node is in a topology.
+    fn has_daemon_in(&self, topology: &str, member: &Member) -> bool {
+        member.daemon_node().is_some_and(|daemon| is_in(topology, self.member(&daemon)))
     }
 
     fn member(&self, name: &NodeName) -> Option<&Member> {

@@ -197,8 +197,8 @@ fn setups() -> impl Strategy<Value = Setup> {
             registers: sources.contains(&SourceKind::Registry),
             detects,
             needs_peers: needs_peers && connects,
-            // The list only has the daemons' nodes, and a connector would dial the services.
-            has_services: has_services && detects && !connects && sources != [SourceKind::List],
+            // Only a list's connector leaves the services alone, and the simulated ones take no connections.
+            has_services: has_services && detects && (!connects || sources == [SourceKind::List]),
         }
     })
 }

@@ -553,7 +553,7 @@ impl Scenario {
 
     // Outputs
 
-    fn follow(&mut self) {
+    pub(super) fn follow(&mut self) {
         for name in self.membership.take_confirmations() {
             self.membership.handle_observation(
                 &name,
