@@ -37,6 +37,7 @@ mod event;
 mod explanation;
 mod inspection;
 mod json;
+mod local_node;
 mod log;
 mod member;
 mod member_map;
@@ -74,6 +75,7 @@ pub use self::{
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
+    local_node::{LocalKey, LocalKind, LocalStatus, Overrides},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
     member::{ConnectionState, Member, MemberState, MemberTopology, dns_label},
     member_map::MemberMap,

@@ -9,8 +9,8 @@ use std::{
 };
 
 use cluster_types::{
-    Attributes, DAEMON_ATTRIBUTE, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName,
-    host_and_port, is_loopback_host, names,
+    Attributes, DAEMON_ATTRIBUTE, Node, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE,
+    TopologyName, host_and_port, is_loopback_host, names,
 };
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
@@ -205,6 +205,13 @@ pub enum ConnectionState {
     Unknown,
 }
 
+impl Origins {
+    /// Whether the node announces an attribute itself.
+    pub(crate) fn is_own(&self, key: &str) -> bool {
+        self.own_attributes.iter().any(|own| own == key)
+    }
+}
+
 impl MemberState {
     pub(crate) const ALL: [Self; 4] = [Self::Discovered, Self::Up, Self::Down, Self::Leaving];
 }
@@ -230,6 +237,26 @@ impl Member {
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.is_self || self.evidence.instance.is_some()
+    }
+
+    /// Returns a local member's name, incarnation, addresses and attributes, without what lists have added to them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_description(&self) -> Node {
+        match &self.evidence.origins {
+            Some(origins) => self.to_node(&origins.own_addresses, |key| origins.is_own(key)),
+            None => self.to_node(&self.addresses, |_| true),
+        }
+    }
+
+    /// Returns the member as a node with these addresses, and with some of its attributes.
+    pub(crate) fn to_node(&self, addresses: &[String], has_attribute: impl Fn(&str) -> bool) -> Node {
+        let node = addresses.iter().fold(Node::new(self.name.clone()), |node, at| node.address(at));
+        let node = node.with_attributes(self.attributes.iter().filter(|(key, _)| has_attribute(key)));
+        match self.incarnation {
+            Some(incarnation) => node.with_incarnation(incarnation),
+            None => node,
+        }
     }
 
     /// Whether the member is up, and is the local node or has a [certain](ConnectionState::is_certain) connection.

@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use cluster_types::{SERVICE_ATTRIBUTE, TopologyName};
+use cluster_types::{NodeName, SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::{
     event::{Event, EventKind},
+    local_node::LocalStatus,
     member::{Member, MemberState},
     member_map::MemberMap,
     name_set::NameSet,
@@ -27,6 +28,8 @@ pub struct Snapshot {
     pub revision: u64,
     /// Members by name.
     pub members: MemberMap,
+    /// What the daemon knows about [its own nodes](Self::local_nodes) beyond their members. Events don't contain it.
+    pub local_statuses: Arc<BTreeMap<NodeName, LocalStatus>>,
     /// Topologies by name.
     pub topologies: Arc<BTreeMap<TopologyName, Arc<TopologyStatus>>>,
     /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
@@ -64,6 +67,11 @@ impl Snapshot {
     /// Returns the nodes that the daemon runs: its own and its services, in the order of their names.
     pub fn locals(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.members.locals()
+    }
+
+    /// Returns the same nodes, each with its key, its kind and its overrides.
+    pub fn local_nodes(&self) -> impl Iterator<Item = (&LocalStatus, &Arc<Member>)> {
+        self.local_statuses.iter().filter_map(|(name, status)| Some((status, self.members.get(name)?)))
     }
 
     /// Returns the members with these names.

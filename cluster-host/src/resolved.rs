@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use cluster_core::{NodeName, Reason, TopologyName};
+use cluster_core::{LocalKey, LocalKind, NodeName, Reason, TopologyName};
 use cluster_loader::{CONNECTOR_DEFAULT, MissingPlugin, PluginRegistry, connectors::stdio};
 use cluster_sdk::ExportKind;
 use futures_util::future::BoxFuture;
@@ -138,12 +138,7 @@ impl ResolvedConfig {
             takes_erlang: config.is_parent_erlang.unwrap_or(has_own_connections)
                 || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
-            node: config.own_node().map(desired_node),
-            services: config
-                .services
-                .iter()
-                .map(|(name, node)| (name.as_str().into(), desired_node(node)))
-                .collect(),
+            locals: desired_locals(&config),
             detector: config.failure_detector.as_ref().map(detector_options),
             topologies,
             connectors,
@@ -231,10 +226,24 @@ impl ErlangNode for ParentProcess {
     }
 }
 
-fn desired_node(node: &NodeConfig) -> DesiredNode {
+/// Returns the nodes that a configuration has the daemon run.
+pub(crate) fn desired_locals(config: &Config) -> BTreeMap<LocalKey, DesiredNode> {
+    let mut locals = BTreeMap::new();
+    if let Some(node) = config.own_node() {
+        let kind = if config.node.is_some() { LocalKind::Application } else { LocalKind::StandIn };
+        locals.insert(LocalKey::ANCHOR, desired_node(node, kind));
+    }
+    for (name, node) in &config.services {
+        locals.insert(LocalKey::service(name.as_str()), desired_node(node, LocalKind::Application));
+    }
+    locals
+}
+
+fn desired_node(node: &NodeConfig, kind: LocalKind) -> DesiredNode {
     let roles = node.roles.iter().map(|(role, check)| (role.clone(), Arc::new(Role(check.clone())) as _));
     DesiredNode {
         name: node.name.clone(),
+        kind,
         addresses: node.addresses.clone(),
         attributes: node.attributes.clone(),
         interface: node.local_node().interface,

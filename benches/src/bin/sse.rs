@@ -181,10 +181,9 @@ impl Host {
 
         // This engine has nothing to report, so the only events are those that we put in its log.
         let desired = DesiredState {
-            services: [].into(),
             takes_erlang: false,
             cluster: "bench".to_owned(),
-            node: None,
+            locals: [].into(),
             detector: None,
             topologies: [].into(),
             connectors: Vec::new(),

@@ -56,7 +56,7 @@ impl Daemon {
         let (mut membership, mut spec) = (Membership::new(options, now), TopologySpec::new(topology()));
         spec.uses_failure_detector = true;
         membership.add_topology(spec, now);
-        membership.restore([], false, now);
+        membership.restore([], now);
         membership.strategy_started(&topology(), now);
         Self { membership, now, checked: None }
     }

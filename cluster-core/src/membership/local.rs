@@ -1,4 +1,4 @@
-//! Gathers the evidence about the local node, and completes its member.
+//! Gathers the evidence about the local node that is the [anchor](crate::LocalKey), and completes its member.
 //!
 //! The topologies track the local node like any other, and [`decide`](super::decision::decide) judges it by the same
 //! rules, so that all daemons agree. What differs is the evidence:
@@ -31,7 +31,7 @@ impl Membership {
     /// Whether a source reports that the local node will end, such as a pod that terminates.
     #[must_use]
     pub fn is_terminating(&self) -> bool {
-        self.local.as_ref().is_some_and(|local| is_terminating(&self.local_evidence(local)))
+        self.anchor().is_some_and(|local| is_terminating(&self.local_evidence(local)))
     }
 
     pub(super) fn is_local(&self, name: &NodeName) -> bool {
@@ -50,9 +50,10 @@ impl Membership {
             self.saved_listing = None;
         }
 
-        let Some(local) = &self.local else { return };
-        self.overview.reach.is_local_serving = self.absence.is_none() && !local.is_leaving();
-        self.refresh(&local.name().clone(), &Cause::default(), now);
+        let Some(local) = self.anchor_entry() else { return };
+        let name = local.node.name().clone();
+        self.overview.reach.is_local_serving = local.absence.is_none() && !local.node.is_leaving();
+        self.refresh(&name, &Cause::default(), now);
     }
 
     /// Returns the evidence about the local node. As for any node, the topologies that hold it come first, in order.
@@ -76,7 +77,7 @@ impl Membership {
             sources,
             verdict: Verdict::Alive { is_damped: false },
             description: Condition {
-                failure: self.absence.as_ref().map(Reason::message),
+                failure: self.anchor_entry().and_then(|it| it.absence.as_ref()).map(Reason::message),
                 ..condition(local)
             },
             // The previous state only counts while evidence is awaited, which it never is for a node that answers.
@@ -128,21 +129,11 @@ impl Membership {
         });
     }
 
-    /// Whether the local node has announced that it leaves, which is the last thing that its daemon does.
-    pub(super) fn has_local_left(&self) -> bool {
-        self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left)
-    }
-
-    /// Adds what only the local node's own daemon knows to its member.
-    pub(super) fn complete_local_member(&self, member: &mut Member, local: &Node) {
-        self.local_state.save_with(member);
-        member.evidence.failure = self.announced_failure.clone();
+    /// Adds what the sources say about the anchor to its member.
+    pub(super) fn add_listings(&self, member: &mut Member, local: &Node) {
         member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
-
-        // The daemon can tell better than any other why its node isn't up.
-        if matches!(member.state, MemberState::Down | MemberState::Discovered) {
-            let unlisted = member.evidence.unlisted.then(not_listed_as_ready);
-            member.reason = self.absence.clone().or(unlisted).or_else(|| member.reason.take());
+        if member.evidence.unlisted && matches!(member.state, MemberState::Down | MemberState::Discovered) {
+            member.reason = Some(not_listed_as_ready());
         }
 
         // The last value of a key wins, so go from the lowest precedence to the highest.

@@ -47,7 +47,7 @@ fn addresses(node: &Node) -> Vec<String> {
 /// Returns the saved local member with only the attributes that its sources have added.
 pub(super) fn listed_local(member: &Member) -> Node {
     let origins = member.evidence.origins.as_ref();
-    node(member, &[], |key| origins.is_some_and(|it| !is_own(it, key)))
+    member.to_node(&[], |key| origins.is_some_and(|it| !it.is_own(key)))
 }
 
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
@@ -55,14 +55,14 @@ pub(super) fn listed_local(member: &Member) -> Node {
 /// The topology's configuration has no say in this, because it may name another strategy now.
 pub(super) fn reported(member: &Member, topology: &TopologyName) -> (Node, bool) {
     let Some(origins) = &member.evidence.origins else {
-        return (node(member, &member.addresses, |_| true), member.evidence.heartbeats_only);
+        return (member.to_node(&member.addresses, |_| true), member.evidence.heartbeats_only);
     };
     if let Some(addresses) = origins.heartbeat_addresses.get(topology) {
-        return (node(member, addresses, |key| is_own(origins, key)), true);
+        return (member.to_node(addresses, |key| origins.is_own(key)), true);
     }
 
     let addresses = origins.listed_addresses.get(topology).map_or(&*member.addresses, Vec::as_slice);
-    let mut listed = node(member, addresses, |key| !is_own(origins, key));
+    let mut listed = member.to_node(addresses, |key| !origins.is_own(key));
     if let Some(failure) = origins.listed_failures.get(topology) {
         listed = listed.with_failure(failure);
     }
@@ -71,22 +71,8 @@ pub(super) fn reported(member: &Member, topology: &TopologyName) -> (Node, bool)
 
 /// Returns a saved member as it has described itself. `is_listed` is whether only lists report it.
 pub(super) fn described(member: &Member, is_listed: bool) -> Node {
-    match &member.evidence.origins {
-        Some(it) => node(member, &it.own_addresses, |key| is_own(it, key)),
-        None if is_listed => node(member, &[], |_| false),
-        None => node(member, &member.addresses, |_| true),
+    if is_listed && member.evidence.origins.is_none() {
+        return member.to_node(&[], |_| false);
     }
-}
-
-fn is_own(origins: &Origins, key: &str) -> bool {
-    origins.own_attributes.iter().any(|own| own == key)
-}
-
-fn node(member: &Member, addresses: &[String], has_attribute: impl Fn(&str) -> bool) -> Node {
-    let node = addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
-    let node = node.with_attributes(member.attributes.iter().filter(|(key, _)| has_attribute(key)));
-    match member.incarnation {
-        Some(incarnation) => node.with_incarnation(incarnation),
-        None => node,
-    }
+    member.own_description()
 }

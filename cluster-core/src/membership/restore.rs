@@ -20,16 +20,10 @@ struct Inferred {
 
 impl Membership {
     /// Restores the members in [`MembershipOptions::members`](super::MembershipOptions::members). Call it
-    /// when the connectors, the topologies and the local node have been added, and before any of them runs.
+    /// when the connectors, the topologies and the local nodes have been added, and before any of them runs.
     ///
-    /// `topologies` are the topologies from before the restart. If `awaits_local` is true, a connector will
-    /// report the local node, and the previous one stays until then.
-    pub fn restore<'a>(
-        &mut self,
-        topologies: impl IntoIterator<Item = &'a TopologyName>,
-        awaits_local: bool,
-        now: Now,
-    ) {
+    /// `topologies` are the topologies from before the restart.
+    pub fn restore<'a>(&mut self, topologies: impl IntoIterator<Item = &'a TopologyName>, now: Now) {
         self.handle_input(now, |this| {
             // No source is left to confirm or replace the saved listing.
             if this.topologies.is_empty() {
@@ -38,12 +32,8 @@ impl Membership {
 
             let members: Vec<Arc<Member>> = this.members.values().cloned().collect();
             for member in &members {
-                if member.is_self && awaits_local && this.local.is_none() {
-                    // Stand in for the local node until its connector reports it.
-                    this.replace_local(origins::described(member, false), now);
-                }
                 // A service that the daemon no longer runs gets no evidence, and so is removed.
-                let is_former = member.is_local() && !this.own_services.contains_key(&member.name);
+                let is_former = member.is_local() && !this.locals.contains_key(&member.name);
                 if !is_former && !this.is_local(&member.name) {
                     this.restore_evidence(member, now);
                 }
@@ -61,6 +51,11 @@ impl Membership {
                 }
             }
         });
+
+        self.awaits_restore = false;
+        for name in Vec::from_iter(self.locals.keys().filter(|name| !self.is_local(name)).cloned()) {
+            self.observe_local_service(&name, now);
+        }
     }
 
     fn restore_evidence(&mut self, member: &Member, now: Now) {
@@ -78,7 +73,7 @@ impl Membership {
             let (node, is_heartbeat) = origins::reported(member, &report.name);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
-            if !self.own_services.contains_key(&member.name) {
+            if !self.locals.contains_key(&member.name) {
                 topology.restore_answer();
             }
             self.reporters.add(&member.name, &report.name);
@@ -103,7 +98,7 @@ impl Membership {
     fn removal_cause(&self, member: &Member) -> Cause {
         let exists = |report: &MemberTopology| self.topologies.contains_key(&report.name);
         match member.topologies.first() {
-            _ if self.own_services.contains_key(&member.name) => Cause::default(),
+            _ if self.is_local_service(&member.name) => Cause::default(),
             Some(first) if member.is_local() => Cause::reconfigured(&first.name, "the service was removed"),
             Some(first) if !member.topologies.iter().any(exists) => {
                 Cause::reconfigured(&first.name, "its topology is not configured any more")

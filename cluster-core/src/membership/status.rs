@@ -90,7 +90,7 @@ impl Membership {
             health,
             reason,
             answered: topology.has_answered(),
-            includes_self: self.local.is_some() && topology.includes_local(),
+            includes_self: self.anchor.is_some() && topology.includes_local(),
             seeds_answer: topology.seeds_answer(),
             heartbeat_timeout_ms: topology
                 .ttl()

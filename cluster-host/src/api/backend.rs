@@ -5,11 +5,11 @@ use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{Event, EventLog, Explanation, NodeName};
+use cluster_core::{Event, EventLog, Explanation, LocalKey, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
-use libcluster_engine::{EndpointUpdate, HoldName, LocalId, UpdateError};
+use libcluster_engine::{EndpointUpdate, HoldName, UpdateError};
 
 use super::counters::ApiCounters;
 use crate::{
@@ -82,8 +82,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;
 
     /// Drains a local node, or changes its attributes.
-    fn update_node(&self, id: LocalId, update: NodeUpdate)
-    -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
+    fn update_node(
+        &self,
+        key: LocalKey,
+        update: NodeUpdate,
+    ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
     /// Returns the daemon's `--instance`, if its configuration reveals that.
     fn instance(&self) -> Option<String> {

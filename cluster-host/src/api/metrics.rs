@@ -22,7 +22,9 @@ use self::{
     member_hashes::Hashes,
 };
 use super::Backend;
-use crate::{clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth};
+use crate::{
+    clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth, status::local_nodes,
+};
 
 /// The content type of [`exposition`]'s output.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -129,16 +131,16 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count as u64)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let is_machine_held = backend.machine_hold().is_some();
-    let nodes = || snapshot.locals().map(|node| ([("node", node.name.as_str())], node));
+    let nodes = || local_nodes::all(snapshot).map(|node| ([("node", node.member.name.as_str())], node));
     metrics.gauge(
         "cluster_local_node_held",
         "1 if one of the daemon's nodes is held for maintenance.",
-        nodes().map(|(labels, node)| (labels, node.evidence.held || is_machine_held)),
+        nodes().map(|(labels, node)| (labels, node.status.overrides.hold.is_some() || is_machine_held)),
     );
     metrics.gauge(
         "cluster_local_node_up",
         "1 if one of the daemon's nodes is up. There is one sample for its own node, and one for each service.",
-        nodes().map(|(labels, node)| (labels, node.is_up())),
+        nodes().map(|(labels, node)| (labels, node.member.is_up())),
     );
     metrics.single_gauge(
         "cluster_isolated",

@@ -14,8 +14,8 @@ use axum::{
 use cluster_client::{
     Hooks, LastEvents, MemberFilter, NodeUpdate, Preference, ServiceQuery, Services, Topologies,
 };
-use cluster_core::{Cursor, Instances, Member, NodeName, Scope, Snapshot};
-use libcluster_engine::{LocalId, UpdateError, current_endpoints};
+use cluster_core::{Cursor, Instances, LocalKey, LocalKind, NodeName, Scope, Snapshot};
+use libcluster_engine::{UpdateError, current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -261,9 +261,13 @@ struct InstanceQuery {
 }
 
 impl InstanceQuery {
-    fn select(&self, backend: &dyn Backend, snapshot: &Snapshot) -> Result<Option<Arc<Member>>, Problem> {
-        let Some(name) = &self.instance else { return Ok(snapshot.local().cloned()) };
-        Ok(Some(Arc::clone(local_nodes::select(snapshot, name, backend.instance().as_deref())?)))
+    fn select<'a>(
+        &self,
+        backend: &dyn Backend,
+        snapshot: &'a Snapshot,
+    ) -> Result<Option<local_nodes::Local<'a>>, Problem> {
+        let Some(name) = &self.instance else { return Ok(local_nodes::anchor(snapshot)) };
+        Ok(Some(local_nodes::select(snapshot, name, backend.instance().as_deref())?))
     }
 }
 
@@ -277,9 +281,9 @@ async fn update_node(
     let (_, snapshot) = state.backend.log().snapshot();
     let node = query.select(&*state.backend, &snapshot)?;
 
-    // Changing the daemon's implicit node would succeed, but no requests go to that node, so refuse.
+    // Changing the stand-in would succeed, but no requests go to that node, so refuse.
     let is_change = update.draining.is_some() || update.hold.is_some() || !update.attributes.is_empty();
-    if is_change && node.as_deref().is_some_and(local_nodes::is_implicit) {
+    if is_change && node.is_some_and(|node| node.status.kind == LocalKind::StandIn) {
         let choices = local_nodes::choices(&snapshot, None);
         let detail = format!("the daemon's own node only answers for its services{choices}");
         return Err(
@@ -287,8 +291,8 @@ async fn update_node(
         );
     }
 
-    let id = node.and_then(|node| node.evidence.instance.clone()).map_or(LocalId::Daemon, LocalId::Service);
-    let mut updated = state.backend.update_node(id, update).await.map_err(update_problem)?;
+    let key = node.map_or(LocalKey::ANCHOR, |node| node.status.key.clone());
+    let mut updated = state.backend.update_node(key, update).await.map_err(update_problem)?;
     updated.member = updated.member.published().into();
     respond_json(&updated)
 }
@@ -297,8 +301,9 @@ async fn show_holds(
     state: SharedState,
     Parameters(query): Parameters<InstanceQuery>,
 ) -> Result<Response, Problem> {
-    let node = query.select(&*state.backend, &state.backend.log().snapshot().1)?;
-    respond_json(&holds::current(state.backend.machine_hold(), node.as_deref()))
+    let (_, snapshot) = state.backend.log().snapshot();
+    let node = query.select(&*state.backend, &snapshot)?;
+    respond_json(&holds::current(state.backend.machine_hold(), node))
 }
 
 /// Request of `PUT /v1/holds/machine`.
@@ -334,7 +339,7 @@ async fn release_machine(state: SharedState, _: Parameters<NoParameters>) -> Res
 async fn set_machine_hold(state: &AppState, reason: Option<String>) -> Result<Response, Problem> {
     let save_error = state.backend.set_machine_hold(reason).await.map_err(update_problem)?;
     let (_, snapshot) = state.backend.log().snapshot();
-    let mut holds = holds::current(state.backend.machine_hold(), snapshot.local().map(AsRef::as_ref));
+    let mut holds = holds::current(state.backend.machine_hold(), local_nodes::anchor(&snapshot));
     holds.save_error = save_error;
     respond_json(&holds)
 }

@@ -149,11 +149,11 @@ impl Checks {
     ) {
         let mut checks = holds::warnings(&holds::current(machine_hold, None), None, None);
         let daemon = backend.instance();
-        for node in snapshot.locals() {
+        for node in local_nodes::all(snapshot) {
             let own = holds::current(None, Some(node));
-            checks.extend(holds::warnings(&own, Some(node), local_nodes::selector(node, daemon.as_deref())));
-            if !is_withdrawn(node) {
-                checks.push(check_local_node(node));
+            checks.extend(holds::warnings(&own, Some(node.member), node.selector(daemon.as_deref())));
+            if !is_withdrawn(node.member) {
+                checks.push(check_local_node(node.member));
             }
         }
 

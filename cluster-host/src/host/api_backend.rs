@@ -8,11 +8,11 @@ use std::{
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{Event, EventLog, Explanation, NodeName};
+use cluster_core::{Event, EventLog, Explanation, LocalKey, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
-use libcluster_engine::{EndpointUpdate, HoldName, LocalId, UpdateError};
+use libcluster_engine::{EndpointUpdate, HoldName, UpdateError};
 
 use super::{HostHandle, holds, restart_risks};
 use crate::{
@@ -61,7 +61,10 @@ impl Backend for HostHandle {
         Box::pin(async move {
             let mut member_versions = self.engine.versions().await;
             let snapshot = self.members();
-            let services = Vec::from_iter(local_nodes::services(&snapshot));
+            let services = Vec::from_iter(
+                local_nodes::all(&snapshot)
+                    .filter_map(|node| Some((node.status.key.instance()?, node.member))),
+            );
             if !member_versions.is_empty() {
                 let version = || env!("CARGO_PKG_VERSION").to_owned();
                 member_versions.extend(services.iter().map(|(_, member)| (member.name.clone(), version())));
@@ -115,10 +118,10 @@ impl Backend for HostHandle {
 
     fn update_node(
         &self,
-        id: LocalId,
+        key: LocalKey,
         update: NodeUpdate,
     ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
-        Box::pin(holds::update_node(self, id, update))
+        Box::pin(holds::update_node(self, key, update))
     }
 
     fn instance(&self) -> Option<String> {

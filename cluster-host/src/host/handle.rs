@@ -8,10 +8,10 @@ use std::{
 };
 
 use cluster_client::{Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
-use cluster_core::{Event, NodeName, Snapshot, Start, Subscription};
+use cluster_core::{Event, LocalKey, NodeName, Snapshot, Start, Subscription};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
-use libcluster_engine::{EngineHandle, LocalId, UpdateError};
+use libcluster_engine::{EngineHandle, UpdateError};
 use tokio::{
     sync::{Mutex, watch},
     time::timeout_at,
@@ -209,17 +209,17 @@ impl HostHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub(crate) async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        self.update_local(LocalId::Daemon, update).await
+        self.update_local(LocalKey::ANCHOR, update).await
     }
 
     /// Does the same for any of the daemon's nodes.
     pub(super) async fn update_local(
         &self,
-        id: LocalId,
+        key: LocalKey,
         update: NodeUpdate,
     ) -> Result<UpdatedNode, UpdateError> {
         let is_change = update != NodeUpdate::default();
-        let mut updated = self.engine.update_local(id, update).await?;
+        let mut updated = self.engine.update_local(key, update).await?;
 
         // A client that only reads the node must not wait for the disk.
         if is_change {

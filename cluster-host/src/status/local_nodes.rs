@@ -1,10 +1,15 @@
 //! Finds the daemon's nodes among the members, and the one that `--instance` selects.
 
-use std::sync::Arc;
+use cluster_core::{LocalKind, LocalStatus, Member, SERVICE_ATTRIBUTE, Snapshot};
 
-use cluster_core::{Member, SERVICE_ATTRIBUTE, Snapshot};
+use crate::text::joined;
 
-use crate::{config::DAEMON_SERVICE, text::joined};
+/// One of the nodes that the daemon runs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Local<'a> {
+    pub(crate) status: &'a LocalStatus,
+    pub(crate) member: &'a Member,
+}
 
 /// `--instance` selects none of the daemon's nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,14 +19,21 @@ pub(crate) struct UnknownInstance {
     choices: String,
 }
 
-/// Returns the daemon's services, each with the name of its table or file.
-pub(crate) fn services(snapshot: &Snapshot) -> impl Iterator<Item = (&str, &Arc<Member>)> {
-    snapshot.locals().filter_map(|member| Some((member.evidence.instance.as_deref()?, member)))
+impl<'a> Local<'a> {
+    /// Returns what selects the node. The daemon's own answers to the name of its `daemon`, or else of its service.
+    pub(crate) fn selector(self, daemon: Option<&'a str>) -> Option<&'a str> {
+        self.status.key.instance().or(daemon).or_else(|| self.member.attributes.get(SERVICE_ATTRIBUTE))
+    }
 }
 
-/// Returns what selects a local node. The daemon's own answers to the name of its `daemon`, or else of its service.
-pub(crate) fn selector<'a>(node: &'a Member, daemon: Option<&'a str>) -> Option<&'a str> {
-    node.evidence.instance.as_deref().or(daemon).or_else(|| node.attributes.get(SERVICE_ATTRIBUTE))
+/// Returns the daemon's nodes, in the order of their names.
+pub(crate) fn all(snapshot: &Snapshot) -> impl Iterator<Item = Local<'_>> {
+    snapshot.local_nodes().map(|(status, member)| Local { status, member })
+}
+
+/// Returns the daemon's own node, unless it's a watcher.
+pub(crate) fn anchor(snapshot: &Snapshot) -> Option<Local<'_>> {
+    all(snapshot).find(|node| node.status.key.is_anchor())
 }
 
 /// Returns the node with an instance name, or else the only instance of the service with that name.
@@ -29,26 +41,21 @@ pub(crate) fn select<'a>(
     snapshot: &'a Snapshot,
     name: &str,
     daemon: Option<&str>,
-) -> Result<&'a Arc<Member>, UnknownInstance> {
-    if let Some(node) = snapshot.locals().find(|node| selector(node, daemon) == Some(name)) {
+) -> Result<Local<'a>, UnknownInstance> {
+    if let Some(node) = all(snapshot).find(|node| node.selector(daemon) == Some(name)) {
         return Ok(node);
     }
 
-    let mut of_service = snapshot.locals().filter(|node| node.attributes.has(SERVICE_ATTRIBUTE, name));
+    let mut of_service = all(snapshot).filter(|node| node.member.attributes.has(SERVICE_ATTRIBUTE, name));
     match (of_service.next(), of_service.next()) {
         (Some(only), None) => Ok(only),
         _ => Err(UnknownInstance { name: name.to_owned(), choices: choices(snapshot, daemon) }),
     }
 }
 
-/// Whether a node only exists to answer for its daemon's services, so that there is no application to drain.
-pub(crate) fn is_implicit(node: &Member) -> bool {
-    node.is_self && node.attributes.get(SERVICE_ATTRIBUTE) == Some(DAEMON_SERVICE)
-}
-
 /// Returns the end of a message that names what can be selected. It's empty if nothing can.
 pub(crate) fn choices(snapshot: &Snapshot, daemon: Option<&str>) -> String {
-    let nodes = snapshot.locals().filter(|node| !is_implicit(node));
-    let names = joined(nodes.filter_map(|node| selector(node, daemon)), ", ");
+    let nodes = all(snapshot).filter(|node| node.status.kind == LocalKind::Application);
+    let names = joined(nodes.filter_map(|node| node.selector(daemon)), ", ");
     if names.is_empty() { names } else { format!("; select one of: {names}") }
 }

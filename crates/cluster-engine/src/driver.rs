@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_core::LocalKey;
 use futures_util::future::Either;
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -33,7 +34,6 @@ pub use self::{
 use crate::{
     clock,
     controller::{Command, Controller, DetectorInput, Input, Output, Stop},
-    local_id::LocalId,
     net::Interfaces,
     platform::Alarm,
     writer::EventWriter,
@@ -57,7 +57,7 @@ pub(crate) struct Driver {
     detector: Option<DetectorIo>,
     checkers: Checkers,
     role_checkers: RoleCheckers,
-    last_checks: JoinSet<(LocalId, bool)>,
+    last_checks: JoinSet<(LocalKey, bool)>,
     /// The last write of the peers. It's a task, so that the goodbye doesn't wait for the disk.
     last_save: JoinSet<()>,
     /// When to read this machine's addresses again. That isn't worth waking up for.
@@ -136,7 +136,7 @@ impl Driver {
                 // `flush` reads the new value.
                 Ok(()) = self.ready.changed() => self.ready.mark_changed(),
                 Some(input) = self.checkers.next() => self.handle(input),
-                Some(Ok((id, passed))) = self.last_checks.join_next() => self.handle(Input::LastCheck(id, passed)),
+                Some(Ok((key, passed))) = self.last_checks.join_next() => self.handle(Input::LastCheck(key, passed)),
                 turn = roles_or_network(&mut self.role_checkers, &mut self.detector, deadline) => match turn {
                     Either::Left(input) => self.handle(input),
                     Either::Right(result) => should_yield = self.receive(result),
@@ -205,15 +205,15 @@ impl Driver {
             Output::Publish(events, snapshot) => self.events.publish(events, snapshot),
             Output::PublishRestored(snapshot) => self.events.publish_restored(snapshot),
             Output::SaveSources(sources) => self.events.set_sources(&sources),
-            Output::RunCheck(id, check, application) => self.checkers.start(id, &*check, application),
-            Output::UpdateCheck(id, application) => self.checkers.set_draining(&id, application),
-            Output::StopCheck(id) => self.checkers.stop(&id),
-            Output::RunLastCheck(id, check) => {
+            Output::RunCheck(key, check, application) => self.checkers.start(key, &*check, application),
+            Output::UpdateCheck(key, application) => self.checkers.set_draining(&key, application),
+            Output::StopCheck(key) => self.checkers.stop(&key),
+            Output::RunLastCheck(key, check) => {
                 // The controller waits for every result, so even a check that panics needs one.
                 let passes = tokio::spawn(async move { check.passes_last_check().await });
-                self.last_checks.spawn(async move { (id, passes.await.unwrap_or(false)) });
+                self.last_checks.spawn(async move { (key, passes.await.unwrap_or(false)) });
             }
-            Output::RunRoleChecks(id, checks, active) => self.role_checkers.start(id, &checks, &active),
+            Output::RunRoleChecks(key, checks, active) => self.role_checkers.start(key, &checks, &active),
             Output::Detector(output) => {
                 if let Some(detector) = &mut self.detector {
                     detector.execute(output, &self.controller);

@@ -7,8 +7,8 @@ use std::{
 };
 
 use cluster_core::{
-    Endpoints, EventLog, Explanation, Forgotten, Instances, NodeName, NodeUpdate, SecretHolder, ServiceQuery,
-    Snapshot, TopologyName, Unknown, UpdatedNode,
+    Endpoints, EventLog, Explanation, Forgotten, Instances, LocalKey, NodeName, NodeUpdate, SecretHolder,
+    ServiceQuery, Snapshot, TopologyName, Unknown, UpdatedNode,
 };
 use cluster_types::Secret;
 use futures_util::{StreamExt as _, stream::BoxStream};
@@ -22,7 +22,6 @@ use crate::{
     endpoints::{EndpointUpdate, Followers, current_endpoints},
     error::StartError,
     holds::Holds,
-    local_id::LocalId,
     status::{SharedStatus, TopologyStats},
 };
 
@@ -148,23 +147,23 @@ impl EngineHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        self.update_local(LocalId::Daemon, update).await
+        self.update_local(LocalKey::ANCHOR, update).await
     }
 
     /// Like [`Self::update_node`], for any of the daemon's nodes.
     ///
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
-    pub async fn update_local(&self, id: LocalId, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+    pub async fn update_local(&self, key: LocalKey, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
         let _turn = self.change_turn.lock().await;
 
         // The application may restart as soon as we answer, so its sockets have to be on record by then.
-        let check = self.status.check(&id);
+        let check = self.status.check(&key);
         let sockets = match check {
             Some(check) if update.draining == Some(true) => check.listening_sockets(),
             _ => None,
         };
-        let updated = self.request(|answer| Command::UpdateNode { id, update, sockets, answer }).await;
+        let updated = self.request(|answer| Command::UpdateNode { key, update, sockets, answer }).await;
         self.wait_published().await;
         updated.unwrap_or(Err(UpdateError::Stopping))
     }

@@ -29,7 +29,6 @@ pub mod hold_file;
 mod holds;
 mod identity;
 pub mod limits;
-mod local_id;
 mod machine_hold;
 pub mod net;
 mod platform;
@@ -56,8 +55,8 @@ pub use self::{
     counters::{Counters, Tally},
     desired::{
         DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions, DisconnectAfter,
-        ErlangNode, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange, UNPROTECTED,
-        secrets_config, split_seeds,
+        ErlangNode, NodeProblem, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange, UNPROTECTED,
+        node_problems, secrets_config, split_seeds,
     },
     driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},
@@ -65,7 +64,6 @@ pub use self::{
     handle::EngineHandle,
     holds::{HoldName, Holds},
     identity::Identity,
-    local_id::LocalId,
     machine_hold::MachineHold,
     requested_services::RequestedServices,
     restart::{Restart, RestartPolicy},

@@ -6,14 +6,13 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
+use cluster_core::{DiscoveryErrors, Health, Isolation, LocalKey, NodeName, Reason, TopologyName};
 use parking_lot::Mutex;
 
 use crate::{
     check::HealthCheck,
     desired::{DesiredTopology, ResolvedPlugin},
     fitness::Fitness,
-    local_id::LocalId,
 };
 
 /// The maximum number of counters per topology.
@@ -27,7 +26,7 @@ pub(crate) struct SharedStatus {
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
     /// Each local node's current health check.
-    checks: Mutex<BTreeMap<LocalId, Arc<dyn HealthCheck>>>,
+    checks: Mutex<BTreeMap<LocalKey, Arc<dyn HealthCheck>>>,
 }
 
 /// What runs a topology, and how that has gone so far.
@@ -113,16 +112,16 @@ impl SharedStatus {
         self.node.lock().clone()
     }
 
-    pub(crate) fn set_check(&self, id: &LocalId, check: Option<Arc<dyn HealthCheck>>) {
+    pub(crate) fn set_check(&self, key: &LocalKey, check: Option<Arc<dyn HealthCheck>>) {
         let mut checks = self.checks.lock();
         match check {
-            Some(check) => checks.insert(id.clone(), check),
-            None => checks.remove(id),
+            Some(check) => checks.insert(key.clone(), check),
+            None => checks.remove(key),
         };
     }
 
-    pub(crate) fn check(&self, id: &LocalId) -> Option<Arc<dyn HealthCheck>> {
-        self.checks.lock().get(id).cloned()
+    pub(crate) fn check(&self, key: &LocalKey) -> Option<Arc<dyn HealthCheck>> {
+        self.checks.lock().get(key).cloned()
     }
 
     /// Records the time of a report.

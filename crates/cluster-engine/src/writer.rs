@@ -97,6 +97,7 @@ impl EventWriter {
         let Snapshot { topologies, unconfirmed, unwatched, is_isolated, .. } = &self.latest;
         if !has_events
             && self.latest.reach == snapshot.reach
+            && Arc::ptr_eq(&self.latest.local_statuses, &snapshot.local_statuses)
             && (topologies, unconfirmed, unwatched, is_isolated)
                 == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.unwatched, &snapshot.is_isolated)
         {

@@ -10,7 +10,8 @@ use std::{
 };
 
 use cluster_core::{
-    Node, NodeName, PORT_NAME_HELP, SERVICE_ATTRIBUTE, Snapshot, TopologyName, is_port_name, port_attribute,
+    LocalKey, Node, NodeName, PORT_NAME_HELP, SERVICE_ATTRIBUTE, Snapshot, TopologyName, is_port_name,
+    port_attribute,
 };
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_types::{Secret, plugin::Configured};
@@ -263,8 +264,7 @@ impl ClusterBuilder {
         let mut desired = DesiredState {
             detector: Some(self.detector(public)),
             cluster: self.cluster,
-            node: Some(node),
-            services: BTreeMap::new(),
+            locals: [(LocalKey::ANCHOR, node)].into(),
             takes_erlang: false,
             topologies: BTreeMap::new(),
             connectors: Vec::new(),
@@ -440,13 +440,13 @@ impl ClusterBuilder {
             None => format!("{basename}-{detector_port}@{address}"),
         };
 
+        let name =
+            NodeName::try_new(&name).map_err(|error| StartError::invalid("name", error.to_string()))?;
         Ok(DesiredNode {
-            name: NodeName::try_new(&name).map_err(|error| StartError::invalid("name", error.to_string()))?,
             addresses,
             attributes,
             interface: self.chosen_interface(address),
-            check: None,
-            roles: BTreeMap::new(),
+            ..DesiredNode::new(name)
         })
     }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Allow, Backoff, NodeName, SERVICE_ATTRIBUTE, TopologyName};
+use cluster_core::{Allow, Backoff, LocalKey, NodeName, SERVICE_ATTRIBUTE, TopologyName};
 use cluster_sdk::{ExportKind, LocalNode, Secret, serde_json::json};
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
@@ -82,12 +82,7 @@ impl Config {
 
         DesiredState {
             cluster: "shop".to_owned(),
-            node: self.node(),
-            services: self
-                .services
-                .iter()
-                .map(|index| (service_instance(*index), self.service(*index)))
-                .collect(),
+            locals: self.locals(),
             takes_erlang: false,
             detector: options.detects.then(detector),
             connectors: Vec::from_iter(
@@ -97,26 +92,27 @@ impl Config {
         }
     }
 
+    fn locals(&self) -> BTreeMap<LocalKey, DesiredNode> {
+        let services =
+            self.services.iter().map(|it| (LocalKey::service(service_instance(*it)), self.service(*it)));
+        self.node().map(|node| (LocalKey::ANCHOR, node)).into_iter().chain(services).collect()
+    }
+
     /// Returns the node, unless the host stands for a daemon without one. Only the simulation knows that one's name.
     fn node(&self) -> Option<DesiredNode> {
         (self.name.host() != "nohost").then(|| DesiredNode {
-            name: self.name.clone(),
             addresses: vec![self.address.to_string()],
-            attributes: BTreeMap::new(),
-            interface: None,
             check: Some(Arc::new(Check)),
-            roles: BTreeMap::new(),
+            ..DesiredNode::new(self.name.clone())
         })
     }
 
     fn service(&self, index: usize) -> DesiredNode {
         DesiredNode {
-            name: service_name(self.service_host, index),
             addresses: vec![format!("{}:{}", self.address, 8000 + index)],
             attributes: [(SERVICE_ATTRIBUTE.to_owned(), service_instance(index).to_string())].into(),
-            interface: None,
             check: Some(Arc::new(Check)),
-            roles: BTreeMap::new(),
+            ..DesiredNode::new(service_name(self.service_host, index))
         }
     }
 

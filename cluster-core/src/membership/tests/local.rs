@@ -164,7 +164,9 @@ fn a_terminating_local_node_is_leaving_until_it_has_left() {
     let mut cluster = Scenario::with(Connect::None, "a");
     cluster.list("a me!");
     for (code, state) in [(ReasonCode::CheckFailed, "leaving"), (ReasonCode::Left, "down")] {
-        cluster.membership.set_absent(code.because("it has ended"), None, cluster.now());
+        let mut local = cluster.membership.anchor_entry().unwrap().clone();
+        local.absence = Some(code.because("it has ended"));
+        cluster.membership.set_locals([local], cluster.now());
         assert_eq!(cluster.local_state(), state);
         assert!(cluster.membership.is_terminating());
     }

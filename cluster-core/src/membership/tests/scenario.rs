@@ -311,7 +311,7 @@ impl Scenario {
         self.membership = Membership::new(options, self.now());
         self.inputs.clear();
         self.configure();
-        self.membership.restore([&topology()], false, self.now());
+        self.membership.restore([&topology()], self.now());
         self.run();
     }
 

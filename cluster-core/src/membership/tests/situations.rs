@@ -986,14 +986,13 @@ fn the_daemon_is_frozen_for_60_s() {
 #[test]
 fn any_input_can_be_the_first_after_a_freeze() {
     type Input = fn(&mut Scenario);
-    let inputs: [(&str, Input); 20] = [
+    let inputs: [(&str, Input); 19] = [
         ("seeds", |it| it.set_seeds(Ok(()))),
         ("changed topology", |it| it.limit(100)),
         ("changed pruning", |it| it.set_missing_is_leaving(true)),
         ("new topology", |it| it.add_service("other", "")),
         ("forget", |it| it.forget("z")),
         ("local node", |it| it.set_local("me~eu")),
-        ("presence", |it| it.membership.set_present(it.now())),
         ("local hosts", |it| it.membership.set_local_hosts(["h".to_owned()].into(), it.now())),
         ("unreachable hosts", |it| {
             let tested = TestedHosts { unreachable: [[10, 0, 0, 1].into()].into(), ..TestedHosts::default() };

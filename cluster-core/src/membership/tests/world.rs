@@ -186,13 +186,18 @@ impl World {
             Op::Explain(text) => self.explain(&name(text)),
             Op::Unmanaged(name) => self.write_unmanaged(name),
             Op::RemoveConnector(id) => self.membership.remove_connector(*id, now),
-            Op::Local(text) => self.membership.set_local(node(text), now),
-            Op::Presence(Ok(())) => self.membership.set_present(now),
-            Op::Presence(Err(reason)) => self.membership.set_absent((*reason).into(), None, now),
+            Op::Local(text) => self.change_local(|local| local.node = node(text)),
+            Op::Presence(result) => self.change_local(|local| local.absence = result.err().map(Into::into)),
             Op::Wait(time) => self.advance(*time),
             Op::AnswerAll(id, answer) => self.answer_all(*id, *answer),
             other => self.run_connector_op(other),
         }
+    }
+
+    fn change_local(&mut self, change: impl FnOnce(&mut crate::membership::LocalEntry)) {
+        let mut local = self.membership.anchor_entry().unwrap().clone();
+        change(&mut local);
+        self.membership.set_locals([local], self.now());
     }
 
     /// Replaces the membership by a new one with the same configuration, which restores only the members.
@@ -212,11 +217,8 @@ impl World {
         for name in &names {
             membership.add_topology(before.topologies[name].spec.clone(), now);
         }
-        if let Some(reason) = &before.absence {
-            membership.set_absent(reason.clone(), None, now);
-        }
-        membership.set_local(before.local.clone().unwrap(), now);
-        membership.restore(before.topologies.keys(), false, now);
+        membership.set_locals(before.locals.values().cloned(), now);
+        membership.restore(before.topologies.keys(), now);
         self.membership = membership;
         self.answers.clear();
         for (id, fake) in &mut self.fakes {

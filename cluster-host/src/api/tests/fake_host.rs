@@ -288,7 +288,7 @@ impl Backend for FakeHost {
 
     fn update_node(
         &self,
-        _: libcluster_engine::LocalId,
+        _: cluster_core::LocalKey,
         _: NodeUpdate,
     ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
         Box::pin(async { Err(UpdateError::NoNode) })

@@ -170,18 +170,13 @@ async fn sends_watchdog_messages_only_while_the_controller_responds() {
     let manager = Manager::new(directory.path());
     let barrier = Arc::new(Barrier::new(2));
     let node = DesiredNode {
-        name: "a@h".parse().unwrap(),
-        addresses: Vec::new(),
-        attributes: [].into(),
-        interface: None,
-        check: None,
         roles: [("primary".to_owned(), Arc::new(Blockade(Arc::clone(&barrier), Once::new())) as _)].into(),
+        ..DesiredNode::new("a@h".parse().unwrap())
     };
     let desired = DesiredState {
-        services: [].into(),
         takes_erlang: false,
         cluster: "shop".to_owned(),
-        node: Some(node),
+        locals: [(cluster_core::LocalKey::ANCHOR, node)].into(),
         detector: None,
         topologies: [].into(),
         connectors: Vec::new(),

@@ -45,7 +45,7 @@ impl ActiveState {
     /// Whether a topology can do without its strategy. That's the case for a watcher with a list of seeds: it has no
     /// node to announce, and the seeds tell it about the members.
     pub(super) fn is_strategy_optional(&self, name: &TopologyName) -> bool {
-        self.desired.node.is_none()
+        self.desired.locals.is_empty()
             && self.desired.topologies.get(name).is_some_and(|it| !it.seeds.list().is_empty())
     }
 

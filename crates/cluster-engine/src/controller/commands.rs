@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use cluster_core::{Forgotten, NodeName, NodeUpdate, Now, UpdatedNode};
+use cluster_core::{Forgotten, LocalKey, NodeName, NodeUpdate, Now, UpdatedNode};
 
 use super::{
     Command, Controller, DetectorOutput, Output, failure_detector::FailureDetector, local_node::UpdateError,
 };
-use crate::{check::CheckEvent, desired::DesiredState, error::StartError, local_id::LocalId};
+use crate::{check::CheckEvent, desired::DesiredState, error::StartError};
 
 impl Controller {
     pub(super) fn on_command(&mut self, command: Command, now: Now) {
@@ -36,17 +36,14 @@ impl Controller {
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name, now));
             }
-            Command::UpdateNode { id, update, sockets, answer } => {
-                let _gone = answer.send(self.update_node(&id, update, sockets, now));
+            Command::UpdateNode { key, update, sockets, answer } => {
+                let _gone = answer.send(self.update_node(&key, update, sockets, now));
             }
             Command::SetHolds(holds) => {
                 self.holds = holds;
-                self.publish_nodes(now);
+                self.follow_holds();
             }
-            Command::SetFrozen(is_frozen) => {
-                self.ctx.local_node.set_parent_frozen(is_frozen);
-                self.publish_node(&LocalId::Daemon, now);
-            }
+            Command::SetFrozen(is_frozen) => self.ctx.locals.anchor_mut().set_parent_frozen(is_frozen),
             Command::SetVisibleNodes(names) => {
                 if let Some(detector) = &mut self.detector {
                     detector.protocol.set_visible_nodes(names);
@@ -67,7 +64,6 @@ impl Controller {
     fn change(&mut self, desired: &DesiredState, now: Now) -> Result<(), StartError> {
         self.check_change(desired)?;
         self.apply(desired, now);
-        self.publish_nodes(now);
         if let Some(detector) = &desired.detector {
             self.outputs.push_back(Output::Detector(DetectorOutput::ReadSecrets(detector.secrets.clone())));
         }
@@ -76,18 +72,13 @@ impl Controller {
 
     fn update_node(
         &mut self,
-        id: &LocalId,
+        key: &LocalKey,
         update: NodeUpdate,
         sockets: Option<BTreeSet<u64>>,
         now: Now,
     ) -> Result<UpdatedNode, UpdateError> {
-        let tracker = match id {
-            LocalId::Daemon => &mut self.ctx.local_node,
-            LocalId::Service(instance) => {
-                let tracker = self.ctx.services.get_mut(instance);
-                tracker.ok_or_else(|| UpdateError::UnknownInstance(instance.to_string()))?
-            }
-        };
+        let unknown = || UpdateError::UnknownInstance(key.instance().unwrap_or_default().to_owned());
+        let tracker = self.ctx.locals.get_mut(key).ok_or_else(unknown)?;
 
         let hold = tracker.hold_name().zip(update.hold.clone());
         tracker.update(update)?;
@@ -101,10 +92,9 @@ impl Controller {
                 Some(reason) => self.holds.insert(hold, reason),
                 None => self.holds.remove(&hold),
             };
-            self.publish_nodes(now);
-        } else {
-            self.publish_node(id, now);
+            self.follow_holds();
         }
+        self.publish_locals(now);
 
         let snapshot = self.membership.snapshot();
         let member = name.and_then(|name| snapshot.members.get(&name)).ok_or(UpdateError::NoNode)?;
@@ -113,6 +103,12 @@ impl Controller {
             self.detector.is_some() || self.active.desired.topologies.values().any(|it| it.has_heartbeats());
 
         Ok(UpdatedNode::builder().member(Arc::clone(member)).announced(is_announced).build())
+    }
+
+    pub(super) fn follow_holds(&mut self) {
+        for (_, tracker) in self.ctx.locals.iter_mut() {
+            tracker.follow_holds(&self.holds);
+        }
     }
 
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.

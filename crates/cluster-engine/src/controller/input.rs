@@ -6,15 +6,17 @@ use std::{
     net::IpAddr,
 };
 
-use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, PortState, SecretHolder, UpdatedNode};
+use cluster_core::{
+    Explanation, Forgotten, LocalKey, NodeName, NodeUpdate, PortState, SecretHolder, UpdatedNode,
+};
 use cluster_detector::{ConnectionTest, NodeId, PeerAddress};
 use cluster_types::Secret;
 use tokio::sync::oneshot;
 
 use super::{local_node::UpdateError, output::HostLookup};
 use crate::{
-    check::CheckEvent, desired::DesiredState, error::StartError, holds::Holds, local_id::LocalId,
-    net::Interfaces, roles::RoleResult,
+    check::CheckEvent, desired::DesiredState, error::StartError, holds::Holds, net::Interfaces,
+    roles::RoleResult,
 };
 
 /// Something that has happened.
@@ -29,11 +31,11 @@ pub enum Input<'a> {
     /// Whether the application says that it's ready.
     Ready(bool),
     /// News from a node's running health check.
-    Check(LocalId, CheckEvent),
+    Check(LocalKey, CheckEvent),
     /// Whether the application has passed [`Output::RunLastCheck`](super::Output::RunLastCheck).
-    LastCheck(LocalId, bool),
+    LastCheck(LocalKey, bool),
     /// News from a running role check.
-    Role(LocalId, RoleResult),
+    Role(LocalKey, RoleResult),
     /// The process was paused, so roles may have moved without it noticing. This has to come before any datagram, or the
     /// answer would claim them.
     Paused,
@@ -110,7 +112,7 @@ pub enum Command {
     /// Drains or holds a local node, or changes its attributes.
     UpdateNode {
         /// The node.
-        id: LocalId,
+        key: LocalKey,
         /// What to change.
         update: NodeUpdate,
         /// For a drain, the sockets that the application is listening on.

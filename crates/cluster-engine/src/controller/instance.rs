@@ -120,7 +120,7 @@ impl SupervisedInstance {
         let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.members_max, self.start, ctx));
         let ResolvedPlugin { kind, name, config, handle, .. } = &self.spec.plugin;
         let mut args = InstanceArgs::new(*kind, name, config.clone(), &self.spec.label());
-        args.local = ctx.local_node.local().clone();
+        args.local = ctx.locals.anchor().local().clone();
         args.log_level = LevelFilter::current();
         args.members_max = self.spec.lists.members_max();
 

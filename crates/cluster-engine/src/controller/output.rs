@@ -7,14 +7,13 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Event, NodeName, Snapshot, TopologyName};
+use cluster_core::{Event, LocalKey, NodeName, Snapshot, TopologyName};
 use cluster_detector::{Lookup, NodeId, SavedPeers, Transmit};
 use cluster_types::Secret;
 
 use crate::{
     check::{Application, HealthCheck},
     desired::Sources,
-    local_id::LocalId,
     roles::RoleChecks,
 };
 
@@ -31,15 +30,15 @@ pub enum Output {
     /// Save these fingerprints with the next event.
     SaveSources(Sources),
     /// Start this health check, in place of any that runs for the node.
-    RunCheck(LocalId, Arc<dyn HealthCheck>, Application),
+    RunCheck(LocalKey, Arc<dyn HealthCheck>, Application),
     /// Tell the running check about the application.
-    UpdateCheck(LocalId, Application),
+    UpdateCheck(LocalKey, Application),
     /// Stop the health check.
-    StopCheck(LocalId),
+    StopCheck(LocalKey),
     /// Check one last time, and answer with [`Input::LastCheck`](super::Input::LastCheck).
-    RunLastCheck(LocalId, Arc<dyn HealthCheck>),
+    RunLastCheck(LocalKey, Arc<dyn HealthCheck>),
     /// Start these role checks, in place of any that run for the node. It has had the named roles so far.
-    RunRoleChecks(LocalId, RoleChecks, BTreeSet<String>),
+    RunRoleChecks(LocalKey, RoleChecks, BTreeSet<String>),
     /// Work for the failure detector.
     Detector(DetectorOutput),
     /// Save the peers one last time, and wait for that before exiting.

@@ -13,7 +13,6 @@ use super::{
     mailbox::InstanceEvent,
     spec::InstanceId,
 };
-use crate::local_id::LocalId;
 use crate::{
     fitness::Sign,
     restart::{ExitReason, RestartDecision},
@@ -201,8 +200,9 @@ impl Controller {
 
     /// Handles a connector's report about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport, now: Now) {
-        self.ctx.local_node.on_report(connector, report);
-        self.publish_node(&LocalId::Daemon, now);
+        self.ctx.locals.anchor_mut().on_report(connector, report);
+        self.follow_holds();
+        self.publish_locals(now);
     }
 
     /// Handles an instance's exit, or a failed start.

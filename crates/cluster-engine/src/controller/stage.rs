@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
+use cluster_core::LocalKey;
 use cluster_types::{ExportKind, StopReason};
 
 use super::failure_detector::FailureDetector;
-use crate::local_id::LocalId;
 
 /// The stages, in their order.
 ///
@@ -21,8 +21,8 @@ pub(super) enum Stage {
     Running,
     /// Everything keeps running, so that the daemon still answers pings and commands.
     LastChecks {
-        awaited: BTreeSet<LocalId>,
-        failed: BTreeSet<LocalId>,
+        awaited: BTreeSet<LocalKey>,
+        failed: BTreeSet<LocalKey>,
     },
     /// Only the detector runs. A copy may be waiting for a handshake, so it keeps reading, at least until `open_until`.
     Goodbye {

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_core::LocalKey;
 use futures_util::future::join;
 use tokio::{
     sync::{mpsc, watch},
@@ -15,7 +16,6 @@ use tokio::{
 use crate::{
     check::{Application, CheckEvent, HealthCheck},
     controller::Input,
-    local_id::LocalId,
     roles::{RoleChecks, RoleResult},
 };
 
@@ -28,7 +28,7 @@ const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Checkers {
     tasks: NodeTasks<CheckEvent>,
-    applications: BTreeMap<LocalId, watch::Sender<Application>>,
+    applications: BTreeMap<LocalKey, watch::Sender<Application>>,
 }
 
 /// The running role checks.
@@ -43,46 +43,46 @@ pub(super) struct RoleCheckers {
 #[derive(Debug)]
 struct NodeTasks<T> {
     /// Each node's tasks, with the serial number of their start.
-    running: BTreeMap<LocalId, (u64, JoinSet<()>)>,
+    running: BTreeMap<LocalKey, (u64, JoinSet<()>)>,
     starts: u64,
-    sender: mpsc::Sender<(LocalId, u64, T)>,
-    results: mpsc::Receiver<(LocalId, u64, T)>,
+    sender: mpsc::Sender<(LocalKey, u64, T)>,
+    results: mpsc::Receiver<(LocalKey, u64, T)>,
 }
 
 impl Checkers {
     /// Starts a node's check, in place of any that runs.
-    pub(super) fn start(&mut self, id: LocalId, check: &dyn HealthCheck, application: Application) {
+    pub(super) fn start(&mut self, key: LocalKey, check: &dyn HealthCheck, application: Application) {
         let (application, receiver) = watch::channel(application);
-        self.applications.insert(id.clone(), application);
-        self.tasks.start(id, |events| vec![check.run(receiver, events)]);
+        self.applications.insert(key.clone(), application);
+        self.tasks.start(key, |events| vec![check.run(receiver, events)]);
     }
 
-    pub(super) fn stop(&mut self, id: &LocalId) {
-        self.applications.remove(id);
-        self.tasks.running.remove(id);
+    pub(super) fn stop(&mut self, key: &LocalKey) {
+        self.applications.remove(key);
+        self.tasks.running.remove(key);
     }
 
     /// Tells a check about a drain. Each request triggers a check right away, so that a restart that
     /// happened before the request isn't noticed later and taken as the end of the drain.
-    pub(super) fn set_draining(&self, id: &LocalId, application: Application) {
-        let Some(current) = self.applications.get(id) else { return };
+    pub(super) fn set_draining(&self, key: &LocalKey, application: Application) {
+        let Some(current) = self.applications.get(key) else { return };
         let draining = application.draining;
         current.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
     }
 
     /// Waits for the next event. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Input<'static>> {
-        self.tasks.next().await.map(|(id, event)| Input::Check(id, event))
+        self.tasks.next().await.map(|(key, event)| Input::Check(key, event))
     }
 }
 
 impl RoleCheckers {
     /// Replaces a node's checks. For a role that has been `active` so far, a single pass is enough to keep it.
-    pub(super) fn start(&mut self, id: LocalId, checks: &RoleChecks, active: &BTreeSet<String>) {
+    pub(super) fn start(&mut self, key: LocalKey, checks: &RoleChecks, active: &BTreeSet<String>) {
         if checks.is_empty() {
-            self.tasks.running.remove(&id);
+            self.tasks.running.remove(&key);
         } else {
-            self.tasks.start(id, |results| {
+            self.tasks.start(key, |results| {
                 let checks = checks.iter();
                 checks
                     .map(|(role, it)| it.run(role.clone(), active.contains(role), results.clone()))
@@ -103,7 +103,7 @@ impl RoleCheckers {
             tokio::select! {
                 biased;
                 () = sleep_until(watchdog_at) => {}
-                result = self.tasks.next() => return result.map(|(id, result)| Input::Role(id, result)),
+                result = self.tasks.next() => return result.map(|(key, result)| Input::Role(key, result)),
             }
             let is_late = watchdog_at.elapsed() >= WATCHDOG_INTERVAL;
             self.watchdog_at = Some(Instant::now() + WATCHDOG_INTERVAL);
@@ -116,7 +116,7 @@ impl RoleCheckers {
 
 impl<T: Send + 'static> NodeTasks<T> {
     /// Replaces a node's tasks. They send their results to the channel that `create` gets.
-    fn start<F>(&mut self, id: LocalId, create: impl FnOnce(mpsc::Sender<T>) -> Vec<F>)
+    fn start<F>(&mut self, key: LocalKey, create: impl FnOnce(mpsc::Sender<T>) -> Vec<F>)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -124,7 +124,7 @@ impl<T: Send + 'static> NodeTasks<T> {
         let (sender, mut results) = mpsc::channel(1);
         let checks = futures_util::future::join_all(create(sender));
 
-        let (shared, node, start) = (self.sender.clone(), id.clone(), self.starts);
+        let (shared, node, start) = (self.sender.clone(), key.clone(), self.starts);
         let forward = async move {
             while let Some(result) = results.recv().await {
                 let _stopping = shared.send((node.clone(), start, result)).await;
@@ -133,15 +133,15 @@ impl<T: Send + 'static> NodeTasks<T> {
 
         let mut task = JoinSet::new();
         task.spawn(async move { drop(join(checks, forward).await) });
-        self.running.insert(id, (start, task));
+        self.running.insert(key, (start, task));
     }
 
     /// Waits for the next result of a task that hasn't been replaced since. Cancel safe.
-    async fn next(&mut self) -> Option<(LocalId, T)> {
+    async fn next(&mut self) -> Option<(LocalKey, T)> {
         loop {
-            let (id, start, result) = self.results.recv().await?;
-            if self.running.get(&id).is_some_and(|(current, _)| *current == start) {
-                return Some((id, result));
+            let (key, start, result) = self.results.recv().await?;
+            if self.running.get(&key).is_some_and(|(current, _)| *current == start) {
+                return Some((key, result));
             }
         }
     }

@@ -107,14 +107,7 @@ async fn a_connection_is_dropped_when_its_peer_leaves_even_during_a_drain() {
 
 /// Starts a node that can stop without a goodbye, which looks like a killed process.
 fn start_mortal(port: u16) -> Engine {
-    let node = DesiredNode {
-        name: "mortal@127.0.0.1".parse().unwrap(),
-        addresses: Vec::new(),
-        attributes: [].into(),
-        interface: None,
-        check: None,
-        roles: [].into(),
-    };
+    let node = DesiredNode::new("mortal@127.0.0.1".parse().unwrap());
     let detector = DetectorOptions {
         secrets: vec![Secret::inline("a secret for the tests")],
         timeout: Duration::from_secs(5),
@@ -124,10 +117,9 @@ fn start_mortal(port: u16) -> Engine {
         disconnect_after: None,
     };
     let desired = DesiredState {
-        services: [].into(),
         takes_erlang: false,
         cluster: "death".to_owned(),
-        node: Some(node),
+        locals: [(cluster_core::LocalKey::ANCHOR, node)].into(),
         detector: Some(detector),
         topologies: [].into(),
         connectors: Vec::new(),

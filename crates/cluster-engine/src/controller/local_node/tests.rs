@@ -216,7 +216,7 @@ fn a_reload_shortens_the_reason_of_a_hold_that_no_longer_fits() {
     let mut tracker = tracker();
     tracker.set_sidecar();
     hold(&mut tracker, false, &"x".repeat(550));
-    tracker.check_room(&with_attribute(300), &RoleChecks::new(), &LocalId::Daemon).unwrap();
+    tracker.check_room(&with_attribute(300), &RoleChecks::new(), &LocalKey::ANCHOR).unwrap();
     tracker.set_attributes(&with_attribute(300));
 
     let local = tracker.local();
