@@ -35,6 +35,7 @@ mod discovery;
 mod endpoints;
 mod event;
 mod explanation;
+mod hold;
 mod inspection;
 mod json;
 mod local_node;
@@ -74,6 +75,7 @@ pub use self::{
     endpoints::{EndpointCount, Instances, Selected, SteadyState},
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
+    hold::HoldName,
     inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
     local_node::{LocalKey, LocalKind, LocalStatus, Overrides},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},

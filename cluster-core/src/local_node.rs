@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::member::SavedDrain;
+use crate::{hold::HoldName, member::SavedDrain};
 
 /// Tells a daemon's local nodes apart.
 ///
@@ -39,6 +39,8 @@ pub struct Overrides {
     pub drain: Option<Arc<SavedDrain>>,
     /// The reason for its own hold. The machine's hold doesn't show here.
     pub hold: Option<String>,
+    /// The name that this hold has, or would have.
+    pub hold_name: Option<HoldName>,
     /// The keys of the attributes that were set or removed.
     pub runtime_attributes: Arc<[String]>,
 }

@@ -95,6 +95,9 @@ pub struct SavedEvidence {
     /// Whether the local node has a hold of its own. If not, its `maintenance` attribute is about the machine's.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub held: bool,
+    /// That hold's name, so that it can follow the node to another port. Releases before 0.4 didn't save it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_name: Option<Arc<str>>,
     /// Whether the daemon stores that hold elsewhere. If not, this is its only record, as it is in release 0.1.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub hold_is_stored: bool,

@@ -5,7 +5,6 @@ mod api_server;
 mod builder;
 mod handle;
 pub(crate) mod holds;
-pub(crate) mod migration;
 mod parts;
 pub(crate) mod readiness;
 mod restart_risks;
@@ -19,7 +18,10 @@ use tokio::{sync::watch, task::JoinHandle};
 
 pub use self::api_server::ApiServer;
 use self::parts::Parts;
-pub(crate) use self::{builder::HostBuilder, handle::HostHandle};
+pub(crate) use self::{
+    builder::{HostBuilder, SidecarPaths},
+    handle::HostHandle,
+};
 use crate::{config::Config, hooks::HookRunner};
 
 /// A running host. To stop it, call [`Host::stop`] or drop it.

@@ -22,7 +22,9 @@ mod health;
 mod history;
 mod hold_files;
 mod journal;
+mod lineage;
 mod load;
+mod migration;
 mod peers;
 mod record;
 mod restore;
@@ -38,7 +40,9 @@ pub(crate) use self::{
     directory::default_directory,
     history::History,
     hold_files::{HoldDirectories, HoldFiles, NO_REASON, REASON_BYTES_MAX},
+    lineage::Lineage,
     load::{JournalContent, RestoredState},
+    migration::FormerHolds,
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

@@ -54,7 +54,7 @@ const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
     ("dns", &["host"]),
     // A reload starts the hooks that were added.
     ("hooks", &["host", "reload"]),
-    // A reload moves a hold along with its service's port.
+    // A reload saves the services' options.
     ("state", &["host", "reload"]),
 ];
 

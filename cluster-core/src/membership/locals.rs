@@ -29,6 +29,9 @@ pub struct LocalEntry {
     pub announced_failure: Option<Arc<str>>,
     /// Whether it's [unconfirmed](crate::Snapshot::unconfirmed), because its roles haven't been checked since the restart.
     pub is_unconfirmed: bool,
+    /// Whether the anchor's connectors go on dialing while it's leaving. An application that starts on a held machine has to
+    /// join its cluster, or it would run its own singletons.
+    pub keeps_dialing: bool,
 }
 
 impl Membership {
@@ -151,6 +154,7 @@ impl LocalEntry {
             absence: None,
             announced_failure: None,
             is_unconfirmed: false,
+            keeps_dialing: false,
         }
     }
 
@@ -168,6 +172,8 @@ impl LocalEntry {
         saved.drain.clone_from(&overrides.drain);
         saved.held = overrides.hold.is_some();
         saved.hold_is_stored = saved.held;
+        saved.hold_name =
+            overrides.hold.as_ref().and(overrides.hold_name.as_ref()).map(|it| it.to_string().into());
         saved.failure.clone_from(&self.announced_failure);
 
         // The daemon can tell better than any other why its node isn't up.

@@ -90,3 +90,13 @@ fn open_read_only(directory: &Path) -> Option<File> {
 pub(crate) fn default_directory(home: &Path, cluster: &str, node: &str) -> PathBuf {
     home.join(format!("{cluster}-{node}").replace('/', "_"))
 }
+
+/// Returns what may be the default directories of a cluster's daemons.
+pub(super) fn default_directories(home: &Path, cluster: &str) -> Vec<PathBuf> {
+    let prefix = format!("{cluster}-").replace('/', "_");
+    let entries = fs::read_dir(home).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+        .map(|entry| entry.path())
+        .collect()
+}

@@ -31,7 +31,7 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 #[derive(Debug)]
 pub(crate) struct RestoredState {
     pub(super) directory: StateDirectory,
-    pub(super) key: StoreKey,
+    pub(crate) key: StoreKey,
     pub(crate) content: JournalContent,
 }
 
@@ -80,6 +80,11 @@ impl RestoredState {
             warn!(err = reason, copy = %copy.display(), "saved state is damaged; restoring what can be read");
         }
         Ok(Self { directory, key, content })
+    }
+
+    /// Returns the directory.
+    pub(crate) fn path(&self) -> &Path {
+        self.directory.path()
     }
 }
 

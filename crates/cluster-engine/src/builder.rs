@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use cluster_core::{Member, NodeUpdate};
+use cluster_core::NodeUpdate;
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument as _, info};
 
 use super::{Engine, EngineHandle};
 use crate::{
     clock,
-    controller::{Controller, Earlier, NodeStart, OpenPort, Start, Stop},
+    controller::{Controller, Earlier, NodeStart, OpenPort, SavedNode, Start, Stop},
     desired::{DesiredState, Sources},
-    driver::{DetectorIo, Doorbell, Driver, Sockets},
+    driver::{DetectorIo, Doorbell, Driver, Sockets, StoredHolds},
     error::StartError,
-    holds::Holds,
+    holds::HoldStore,
     machine_hold::MachineHold,
     net::Interfaces,
     platform::Alarm,
@@ -35,6 +35,7 @@ pub struct EngineBuilder {
     restored: Option<Restored>,
     node: NodeStart,
     machine_hold: Option<MachineHold>,
+    hold_store: Option<Box<dyn HoldStore>>,
 }
 
 /// What an earlier engine has left behind, besides the members in its log.
@@ -42,8 +43,8 @@ pub struct EngineBuilder {
 pub struct Restored {
     /// The sources that those members came from.
     pub sources: Sources,
-    /// Whether the machine has been up ever since. A reboot ends the node's incarnation and its drain.
-    pub is_same_boot: bool,
+    /// The nodes that have run on this machine, the latest first.
+    pub nodes: Vec<SavedNode>,
     /// Its recent peers.
     pub peers: Option<Box<dyn PeerStore>>,
 }
@@ -96,6 +97,7 @@ impl EngineBuilder {
             restored: None,
             node: NodeStart::default(),
             machine_hold: None,
+            hold_store: None,
         })
     }
 
@@ -127,18 +129,10 @@ impl EngineBuilder {
         self
     }
 
-    /// Sets the [holds](EngineHandle::set_holds) that the nodes start with.
+    /// Has the nodes follow the holds in a store, and saves their own holds there.
     #[must_use]
-    pub fn with_holds(mut self, holds: Holds) -> Self {
-        self.node.holds = holds;
-        self
-    }
-
-    /// Lets services continue from members that other daemons have saved as their own nodes, since the machine booted.
-    #[must_use]
-    pub fn with_former_nodes(mut self, members: Vec<Arc<Member>>) -> Self {
-        self.node.former_nodes = members;
-        self
+    pub fn with_hold_store(self, hold_store: Option<Box<dyn HoldStore>>) -> Self {
+        Self { hold_store, ..self }
     }
 
     /// Makes the node follow the machine's hold from its start. That's for a caller that doesn't keep any holds itself.
@@ -156,13 +150,14 @@ impl EngineBuilder {
 
     /// Starts the engine on its own thread, with the members that are in the log of `events`.
     pub fn start(self, events: EventWriter) -> Engine {
-        let Self { desired, port, thread, alarm, mut restored, mut node, machine_hold } = self;
+        let Self { desired, port, thread, alarm, mut restored, mut node, machine_hold, hold_store } = self;
+        let mut stored_holds = hold_store.map(StoredHolds::new);
+        node.holds = stored_holds.as_mut().map(StoredHolds::read).unwrap_or_default();
         node.holds.extend(machine_hold.iter().flat_map(MachineHold::holds));
         let (sockets, port) = port.unzip();
         let peer_store = restored.as_mut().and_then(|restored| restored.peers.take());
         let peers = peer_store.as_ref().map(|store| store.saved());
-        let earlier =
-            restored.map(|it| Earlier { sources: it.sources, is_same_boot: it.is_same_boot, peers });
+        let earlier = restored.map(|it| Earlier { sources: it.sources, nodes: it.nodes, peers });
 
         let on_thread = thread.enter();
         let mut detector = None;
@@ -195,7 +190,15 @@ impl EngineBuilder {
             ready,
             change_turn: Arc::default(),
         };
-        let driver = Driver::new(controller, events, doorbell, alarm, handle.ready.subscribe(), detector);
+        let driver = Driver::new(
+            controller,
+            events,
+            doorbell,
+            alarm,
+            handle.ready.subscribe(),
+            detector,
+            stored_holds,
+        );
         if let Some(hold) = machine_hold {
             tokio::spawn(hold.follow(handle.clone()).in_current_span());
         }

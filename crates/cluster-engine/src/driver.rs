@@ -4,6 +4,7 @@
 mod address_test;
 mod checks;
 mod detector;
+mod holds;
 mod lookups;
 mod network;
 mod paths;
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 use self::checks::{Checkers, RoleCheckers};
-pub(crate) use self::detector::DetectorIo;
+pub(crate) use self::{detector::DetectorIo, holds::StoredHolds};
 pub use self::{
     paths::test_paths,
     socket::{SocketWatch, Sockets},
@@ -55,6 +56,8 @@ pub(crate) struct Driver {
     ready: watch::Receiver<bool>,
     /// `None` without a failure detector, and once its port is closed.
     detector: Option<DetectorIo>,
+    /// `None` if the nodes have no holds of their own.
+    holds: Option<StoredHolds>,
     checkers: Checkers,
     role_checkers: RoleCheckers,
     last_checks: JoinSet<(LocalKey, bool)>,
@@ -90,6 +93,7 @@ impl Driver {
         alarm: Alarm,
         ready: watch::Receiver<bool>,
         detector: Option<DetectorIo>,
+        holds: Option<StoredHolds>,
     ) -> Self {
         let mut driver = Self {
             controller,
@@ -98,6 +102,7 @@ impl Driver {
             alarm,
             ready,
             detector,
+            holds,
             checkers: Checkers::default(),
             role_checkers: RoleCheckers::default(),
             last_checks: JoinSet::new(),
@@ -132,7 +137,10 @@ impl Driver {
                     self.handle(Input::Stop(how));
                 }
                 () = self.doorbell.0.notified() => self.handle(Input::Plugins),
-                Some(command) = commands.recv(), if is_running => self.handle(Input::Command(command)),
+                Some(command) = commands.recv(), if is_running => self.handle_command(command),
+                Some(holds) = async { self.holds.as_mut()?.changed().await } => {
+                    self.handle(Input::Command(Command::SetHolds(holds)));
+                }
                 // `flush` reads the new value.
                 Ok(()) = self.ready.changed() => self.ready.mark_changed(),
                 Some(input) = self.checkers.next() => self.handle(input),
@@ -156,6 +164,15 @@ impl Driver {
 
     fn handle(&mut self, input: Input<'_>) {
         self.controller.handle(input, clock::now());
+    }
+
+    /// Passes in a command, which has to see the holds that its sender has just stored.
+    fn handle_command(&mut self, command: Command) {
+        if let Some(holds) = self.holds.as_mut().and_then(StoredHolds::take_change) {
+            self.handle(Input::Command(Command::SetHolds(holds)));
+            self.flush();
+        }
+        self.handle(Input::Command(command));
     }
 
     /// Passes in whatever the network has brought, and then the time. Returns whether more is on its way.
@@ -205,6 +222,16 @@ impl Driver {
             Output::Publish(events, snapshot) => self.events.publish(events, snapshot),
             Output::PublishRestored(snapshot) => self.events.publish_restored(snapshot),
             Output::SaveSources(sources) => self.events.set_sources(&sources),
+            Output::SaveHold(name, reason) => {
+                if let Some(holds) = &self.holds {
+                    holds.store.save(name, reason);
+                }
+            }
+            Output::RetireHold(name) => {
+                if let Some(holds) = &self.holds {
+                    holds.store.retire(name);
+                }
+            }
             Output::RunCheck(key, check, application) => self.checkers.start(key, &*check, application),
             Output::UpdateCheck(key, application) => self.checkers.set_draining(&key, application),
             Output::StopCheck(key) => self.checkers.stop(&key),

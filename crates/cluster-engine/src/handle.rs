@@ -173,8 +173,8 @@ impl EngineHandle {
         self.ready.send_replace(is_ready);
     }
 
-    /// Replaces the machine's holds. The caller has to keep them across restarts, including those from [`Self::update_local`].
-    pub async fn set_holds(&self, holds: Holds) {
+    /// Replaces the holds of an engine that has no store for them.
+    pub(crate) async fn set_holds(&self, holds: Holds) {
         let _turn = self.change_turn.lock().await;
         let _stopped = self.commands.send(Command::SetHolds(holds)).await;
         self.wait_published().await;
@@ -225,8 +225,8 @@ impl EngineHandle {
         self.request(Command::Ping).await.is_some()
     }
 
-    /// Waits until the caller can see the effects of all earlier commands. The controller publishes after each one.
-    async fn wait_published(&self) {
+    /// Waits until the caller can see the effects of all earlier commands, and of the holds that it has stored.
+    pub async fn wait_published(&self) {
         self.request(Command::Ping).await;
     }
 

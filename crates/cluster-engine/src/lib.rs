@@ -41,7 +41,7 @@ mod runtime_thread;
 mod status;
 mod writer;
 
-pub use cluster_core::membership::ConnectionLifetime;
+pub use cluster_core::{HoldName, membership::ConnectionLifetime};
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
@@ -49,8 +49,8 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop, UNSUPPORTED_HELP,
-        UNWATCHED_HELP, UpdateError, seed_addresses,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SavedNode, Stop,
+        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, room_problem, seed_addresses,
     },
     counters::{Counters, Tally},
     desired::{
@@ -62,7 +62,7 @@ pub use self::{
     endpoints::{EndpointUpdate, current_endpoints},
     error::StartError,
     handle::EngineHandle,
-    holds::{HoldName, Holds},
+    holds::{HoldStore, Holds},
     identity::Identity,
     machine_hold::MachineHold,
     requested_services::RequestedServices,

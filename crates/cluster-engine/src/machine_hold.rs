@@ -6,13 +6,14 @@ use std::{
     time::Duration,
 };
 
+use cluster_core::HoldName;
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{info, warn};
 
 use crate::{
     handle::EngineHandle,
     hold_file::{self, Entry, MACHINE_DIRECTORY, user_directory},
-    holds::{HoldName, Holds},
+    holds::Holds,
 };
 
 /// Names the one file to read instead of the usual ones. If it's empty, none is read.

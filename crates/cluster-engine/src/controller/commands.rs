@@ -63,7 +63,7 @@ impl Controller {
 
     fn change(&mut self, desired: &DesiredState, now: Now) -> Result<(), StartError> {
         self.check_change(desired)?;
-        self.apply(desired, now);
+        self.apply(desired, &self.holders(), now);
         if let Some(detector) = &desired.detector {
             self.outputs.push_back(Output::Detector(DetectorOutput::ReadSecrets(detector.secrets.clone())));
         }
@@ -80,19 +80,15 @@ impl Controller {
         let unknown = || UpdateError::UnknownInstance(key.instance().unwrap_or_default().to_owned());
         let tracker = self.ctx.locals.get_mut(key).ok_or_else(unknown)?;
 
-        let hold = tracker.hold_name().zip(update.hold.clone());
+        let hold = update.hold.clone();
         tracker.update(update)?;
         if let Some(sockets) = sockets {
             tracker.handle_check(CheckEvent::Sockets(sockets), false);
         }
         let name = tracker.local().name.clone();
 
-        if let Some((hold, reason)) = hold {
-            match reason {
-                Some(reason) => self.holds.insert(hold, reason),
-                None => self.holds.remove(&hold),
-            };
-            self.follow_holds();
+        if let Some(reason) = hold {
+            self.set_hold(key, reason);
         }
         self.publish_locals(now);
 
@@ -103,12 +99,6 @@ impl Controller {
             self.detector.is_some() || self.active.desired.topologies.values().any(|it| it.has_heartbeats());
 
         Ok(UpdatedNode::builder().member(Arc::clone(member)).announced(is_announced).build())
-    }
-
-    pub(super) fn follow_holds(&mut self) {
-        for (_, tracker) in self.ctx.locals.iter_mut() {
-            tracker.follow_holds(&self.holds);
-        }
     }
 
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.

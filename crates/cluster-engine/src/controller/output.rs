@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Event, LocalKey, NodeName, Snapshot, TopologyName};
+use cluster_core::{Event, HoldName, LocalKey, NodeName, Snapshot, TopologyName};
 use cluster_detector::{Lookup, NodeId, SavedPeers, Transmit};
 use cluster_types::Secret;
 
@@ -29,6 +29,10 @@ pub enum Output {
     PublishRestored(Snapshot),
     /// Save these fingerprints with the next event.
     SaveSources(Sources),
+    /// Store a hold, or cancel it if there is no reason.
+    SaveHold(HoldName, Option<String>),
+    /// Remove a hold that has got another name, once all earlier ones are stored.
+    RetireHold(HoldName),
     /// Start this health check, in place of any that runs for the node.
     RunCheck(LocalKey, Arc<dyn HealthCheck>, Application),
     /// Tell the running check about the application.

@@ -200,8 +200,10 @@ impl Controller {
 
     /// Handles a connector's report about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport, now: Now) {
+        let holders = self.holders();
         self.ctx.locals.anchor_mut().on_report(connector, report);
-        self.follow_holds();
+        // The report may have given the node its name, and with it, its hold.
+        self.assign_holds(&holders);
         self.publish_locals(now);
     }
 

@@ -49,7 +49,7 @@ fn new_service(desired: &DesiredState, key: &LocalKey, node: &DesiredNode, now: 
         LocalNodeTracker::new(desired.described(key).with_incarnation(incarnation_at(now.wall)));
     tracker.set_sidecar();
     if node.is_checked() {
-        tracker.await_check(false);
+        tracker.await_check(None);
     }
     tracker
 }

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use cluster_core::{Address, HostError, LocalKind, NodeName, SERVICE_ATTRIBUTE};
+use cluster_core::{Address, HostError, LocalKind, NodeName};
 use cluster_detector::DESCRIPTION_BYTES_MAX;
 use cluster_types::LocalNode;
 
 use crate::{
     check::HealthCheck,
     error::StartError,
-    holds::HoldName,
     limits::{ADDRESSES_MAX, ATTRIBUTES_MAX, attribute_error, is_service_name, largest_description_bytes},
     roles::RoleChecks,
 };
@@ -111,13 +110,8 @@ impl DesiredNode {
         }
     }
 
-    /// Returns the name of the node's own hold. `table` is the name in its key, if there is one.
-    pub fn hold_name(&self, table: Option<&str>) -> HoldName {
-        let service = self.attributes.get(SERVICE_ATTRIBUTE).map(String::as_str);
-        HoldName::of_node(&self.name, service, table, &self.addresses)
-    }
-
-    pub(crate) fn local_node(&self) -> LocalNode {
+    /// Returns the node as strategies and connectors would see it.
+    pub fn local_node(&self) -> LocalNode {
         let mut local = LocalNode::default().with_name(Some(self.name.clone()));
         local.addresses.clone_from(&self.addresses);
         local.attributes.clone_from(&self.attributes);

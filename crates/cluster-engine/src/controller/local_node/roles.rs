@@ -22,13 +22,13 @@ enum RoleState {
 impl Roles {
     /// Returns the roles that a member was saved with, which now have to be checked again.
     pub(super) fn restore(saved: &Member) -> Self {
-        Self(
-            saved
-                .attributes
-                .list(ROLES_ATTRIBUTE)
-                .map(|role| (role.to_owned(), RoleState::Awaited))
-                .collect(),
-        )
+        let own = saved.own_description();
+        let roles = saved.attributes.list(ROLES_ATTRIBUTE);
+        // A list may have added the attribute.
+        if own.entry(ROLES_ATTRIBUTE).is_none() {
+            return Self::default();
+        }
+        Self(roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect())
     }
 
     pub(super) fn configure<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
@@ -40,7 +40,7 @@ impl Roles {
         self.0.insert(role, if is_active { RoleState::Active } else { RoleState::Inactive });
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> + Clone {
         self.0.keys()
     }
 

@@ -1,4 +1,4 @@
-use cluster_core::NodeName;
+use cluster_core::{HoldName, NodeName};
 
 use super::*;
 use crate::limits::description_bytes;
@@ -29,7 +29,9 @@ fn up(name: &str, incarnation: u64, outlives_host: bool) -> LocalReport {
 
 /// Holds the node, or its machine.
 fn hold(tracker: &mut LocalNodeTracker, of_machine: bool, reason: &str) {
-    let name = if of_machine { HoldName::Machine } else { tracker.hold_name().unwrap() };
+    let own = HoldName::of(&tracker.configured().unwrap(), None);
+    tracker.hold.specific_name = Some(own.clone());
+    let name = if of_machine { HoldName::Machine } else { own };
     tracker.follow_holds(&[(name, reason.to_owned())].into());
 }
 
@@ -52,7 +54,7 @@ fn without_a_connector_the_node_runs_as_long_as_the_daemon() {
     let mut tracker = tracker();
     assert!(!changes(&mut tracker, LocalReport::Down("gone".into())));
     assert_eq!((shown(&tracker), tracker.absence()), ((Some("app@h"), 1_000, true), None));
-    assert_eq!(tracker.stop_reason(), StopReason::Leave);
+    assert_eq!(tracker.fate(), Fate::FollowsOthers);
     assert_eq!(tracker.node().unwrap().incarnation(), Some(1_000));
 }
 
@@ -61,10 +63,10 @@ fn without_a_connector_the_node_runs_as_long_as_the_daemon() {
 fn the_connector_decides_whether_the_node_is_up() {
     let mut tracker = tracker_with_connector();
     assert_eq!(tracker.absence(), Some("connector erlang has not attached to it yet".into()));
-    assert_eq!(tracker.stop_reason(), StopReason::Restart);
+    assert_eq!(tracker.fate(), Fate::Stays);
     assert!(changes(&mut tracker, up("app@h", 3, false)));
     assert_eq!((shown(&tracker), tracker.absence()), ((Some("app@h"), 3, true), None));
-    assert_eq!(tracker.stop_reason(), StopReason::Leave);
+    assert_eq!(tracker.fate(), Fate::FollowsOthers);
     assert!(changes(&mut tracker, LocalReport::Down("connection closed".into())));
     assert!(!changes(&mut tracker, LocalReport::Down("not registered".into())));
     assert_eq!(
@@ -99,7 +101,7 @@ fn is_up_while_any_connector_reports_it() {
     tracker.await_connector(B, "other");
     tracker.on_report(A, up("app@h", 1, false));
     tracker.on_report(B, up("app@h", 1, true));
-    assert_eq!(tracker.stop_reason(), StopReason::Restart);
+    assert_eq!(tracker.fate(), Fate::Stays);
     assert!(!changes(&mut tracker, LocalReport::Down("gone".into())));
     assert!(tracker.local().present);
     tracker.on_report(B, LocalReport::Down("gone too".into()));

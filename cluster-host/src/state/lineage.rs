@@ -1,0 +1,97 @@
+//! Finds what a daemon's nodes were before it started.
+//!
+//! A default state directory is named after `[node]`, or else after the config file's path. Either can change while the
+//! services stay the same, so a node continues from the newest journal that has its name, whichever directory that is in.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use cluster_core::NodeName;
+use libcluster_engine::{DesiredState, SavedNode};
+
+use super::{
+    JournalContent, StoreKey,
+    directory::{JOURNAL, default_directories},
+    migration::former_nodes,
+};
+
+/// How many other journals are read. Each release directory leaves one behind, and only the latest ones can matter.
+const JOURNALS_MAX: usize = 16;
+
+/// Where a daemon's nodes may have been saved.
+#[derive(Debug)]
+pub(crate) struct Lineage<'a> {
+    /// The daemon's own state directory.
+    pub(crate) own: &'a Path,
+    /// The directory that has the default state directories.
+    pub(crate) home: Option<&'a Path>,
+    pub(crate) key: &'a StoreKey,
+}
+
+impl Lineage<'_> {
+    /// Returns the nodes that a daemon continues from, the latest first. `own` is its own journal.
+    pub(crate) fn saved_nodes(&self, own: &JournalContent, desired: &DesiredState) -> Vec<SavedNode> {
+        let names = desired.locals.values().map(|node| &node.name).collect();
+        let mut nodes = self.nodes(own, &names);
+
+        // The journals from before 0.3 only count until this daemon has run services itself.
+        let has_run_services = own.snapshot.locals().any(|it| !it.is_self);
+        if let Some(home) = self.home
+            && !has_run_services
+        {
+            nodes.extend(former_nodes(home, &self.any_node(), desired, &nodes));
+        }
+        nodes
+    }
+
+    /// Returns the nodes of the daemon's own journal, and of the newer ones that have any of these names.
+    pub(super) fn nodes(&self, own: &JournalContent, names: &BTreeSet<&NodeName>) -> Vec<SavedNode> {
+        let key = self.any_node();
+        let journals =
+            self.newer_directories().into_iter().filter_map(|it| JournalContent::of_other_daemon(&it, &key));
+        let mut generations =
+            Vec::from_iter(journals.map(|it| SavedNode::all(&it.snapshot, it.is_same_boot)));
+        generations.retain(|nodes| nodes.iter().any(|node| names.contains(&node.member.name)));
+        generations.push(SavedNode::all(&own.snapshot, own.is_same_boot));
+        latest(generations)
+    }
+
+    /// Returns the directories whose journals were written after the daemon's own, the newest first.
+    fn newer_directories(&self) -> Vec<PathBuf> {
+        let own = written_at(self.own);
+        let all = self.home.into_iter().flat_map(|home| default_directories(home, &self.key.cluster));
+        let mut newer =
+            Vec::from_iter(all.map(|it| (Reverse(written_at(&it)), it)).filter(|(time, _)| time.0 > own));
+        newer.sort();
+        newer.into_iter().take(JOURNALS_MAX).map(|(_, directory)| directory).collect()
+    }
+
+    fn any_node(&self) -> StoreKey {
+        StoreKey { node: None, ..self.key.clone() }
+    }
+}
+
+/// Merges the nodes of several journals, which begin with the newest.
+///
+/// Two journals that share a node are from the same daemon. So a node that only the older one has was removed, which has ended
+/// its drain.
+fn latest(generations: Vec<Vec<SavedNode>>) -> Vec<SavedNode> {
+    let mut seen = BTreeSet::new();
+    let mut latest = Vec::new();
+    for nodes in generations {
+        let is_superseded = nodes.iter().any(|node| seen.contains(&node.member.name));
+        seen.extend(nodes.iter().map(|node| node.member.name.clone()));
+        if !is_superseded {
+            latest.extend(nodes);
+        }
+    }
+    latest
+}
+
+fn written_at(directory: &Path) -> Option<SystemTime> {
+    directory.join(JOURNAL).metadata().and_then(|metadata| metadata.modified()).ok()
+}
