@@ -29,6 +29,7 @@ mod peers;
 mod record;
 mod restore;
 mod saver;
+mod services;
 
 #[cfg(test)]
 mod tests;
@@ -37,7 +38,7 @@ pub(crate) use libcluster_engine::Sources;
 
 pub(crate) use self::{
     crashes::{Crashes, is_resync_due, wait_resync_due},
-    directory::default_directory,
+    directory::{default_directory, default_directory_of, watcher_name},
     history::History,
     hold_files::{HoldDirectories, HoldFiles, NO_REASON, REASON_BYTES_MAX},
     lineage::Lineage,
@@ -46,5 +47,6 @@ pub(crate) use self::{
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,
+    services::SavedServices,
 };
 pub(crate) use self::{error::StateError, health::StateHealth};

@@ -173,6 +173,17 @@ groups:
             cluster-host runs with the previous configuration, and cannot restart with the current one. cluster-host check
             --config FILE prints the errors with their lines.
 
+      - alert: ClusterServiceConfigError
+        expr: cluster_service_errors{job="cluster-host"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A service's table or file has an error at {{ $labels.instance }}"
+          description: >-
+            The service runs with its last good options, or doesn't run at all. cluster-host status prints the file, the
+            line and the fix.
+
       - alert: ClusterRestartAtRisk
         expr: cluster_restart_at_risk{job="cluster-host"} == 1
         for: 10m

@@ -103,6 +103,8 @@ tests:
         values: "1x30"
       - series: 'cluster_plugin_files_rejected{job="cluster-host",instance="a",reason="damaged"}'
         values: "1x30"
+      - series: 'cluster_service_errors{job="cluster-host",instance="a"}'
+        values: "0x10 2x20"
       - series: 'cluster_restart_at_risk{job="cluster-host",instance="a"}'
         values: "0x10 1x20"
       - series: 'cluster_reload_rejected{job="cluster-host",instance="a"}'
@@ -149,6 +151,8 @@ tests:
           - labels: '{alertname="ClusterPluginRejected"}'
             value: 1
           - labels: '{alertname="ClusterReloadRejected"}'
+            value: 1
+          - labels: '{alertname="ClusterServiceConfigError"}'
             value: 1
           - labels: '{alertname="ClusterRestartAtRisk"}'
             value: 1

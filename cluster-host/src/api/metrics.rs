@@ -120,6 +120,11 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         refused,
     );
     metrics.single_gauge(
+        "cluster_service_errors",
+        "Errors in the tables and files of services, which keep their last good options or aren't running.",
+        float(counters.service_errors.load(Relaxed)),
+    );
+    metrics.single_gauge(
         "cluster_restart_at_risk",
         "1 if a restart of the daemon would fail, or would not give back the same cluster.",
         counters.is_restart_at_risk.load(Relaxed),

@@ -17,8 +17,9 @@ use serde::Serialize;
 
 use super::{Exit, output, plugins::DaemonArgs};
 use crate::{
-    config::{self, Config, Diagnostic, RunningServices},
+    config::{self, Config, Diagnostic, address::state_home_of},
     platform,
+    state::SavedServices,
     text::{count, joined},
 };
 
@@ -144,7 +145,8 @@ fn report(
 
 /// Returns a configuration with its warnings. Unlike the daemon, this also fails for a bad service or plugin.
 fn load(path: &Path, registry: &mut PluginRegistry) -> Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>> {
-    let loaded = config::load_file(path, &RunningServices::new(), &platform::variable, Some(registry))?;
+    let saved = SavedServices::to_check(path, state_home_of(path, &platform::variable));
+    let loaded = config::load_file(path, &saved, &platform::variable, Some(registry))?;
     let warnings = config::warnings(&loaded);
 
     let mut errors = loaded.plugin_errors;

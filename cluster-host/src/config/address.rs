@@ -37,8 +37,8 @@ pub(super) struct AddressHints {
     cluster: String,
     /// The file that records the last start's choice.
     file: Option<PathBuf>,
-    /// Where a service's choice was recorded while it had a daemon of its own.
-    former_file: Option<PathBuf>,
+    /// Where to look if there is no such file, so that a new `[node]` doesn't move the services to another address.
+    other_file: Option<PathBuf>,
     /// What has been chosen for another of the daemon's nodes with the same `interface`.
     shared: Option<DerivedAddress>,
     /// The listed seeds of all topologies.
@@ -68,20 +68,28 @@ impl AddressHints {
         } else {
             match text("/state/directory") {
                 Some(directory) => Some(path.with_file_name("").join(directory)),
-                // `check` and `doctor` lack the service's environment, and still have to agree with it.
-                None if env("STATE_DIRECTORY").is_none() => service_state(path).or_else(|| state_home(env)),
-                None => state_home(env),
+                None => state_home_of(path, env),
             }
         };
         let cluster = text("/cluster").unwrap_or(CLUSTER_DEFAULT);
         let node = text("/node/name").or_else(|| text("/node/service")).unwrap_or_default();
         let file = directory.as_ref().map(|directory| address_file(directory, cluster, node));
+        let other_file =
+            directory.as_ref().map(|it| address_file(it, cluster, &services_owner(text("/node/interface"))));
 
         let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
         let tables = topologies.map(|(_, topology)| topology).chain([config]);
         let lists = tables.filter_map(|table| table.get("seeds")?.as_array());
         let seeds = lists.flatten().filter_map(Value::as_str).flat_map(split_seeds).collect();
-        Self { directory, cluster: cluster.to_owned(), file, seeds, pod_ip: env("POD_IP"), ..Self::default() }
+        Self {
+            directory,
+            cluster: cluster.to_owned(),
+            file,
+            other_file,
+            seeds,
+            pod_ip: env("POD_IP"),
+            ..Self::default()
+        }
     }
 
     /// Returns the hints for a service. The choice is saved for its `interface`, so it doesn't depend on which services exist.
@@ -92,16 +100,32 @@ impl AddressHints {
         shared: Option<&DerivedAddress>,
     ) -> Self {
         let text = |key| table.get(key).and_then(Value::as_str);
-        let owner = format!("{DAEMON_SERVICE}{}", prefixed("-", text("interface")));
+        let owner = services_owner(text("interface"));
         let former_owner = text("name").unwrap_or(name);
         Self {
             file: self.directory.as_ref().map(|directory| address_file(directory, &self.cluster, &owner)),
-            former_file: self.directory.as_ref().map(|directory| {
+            // Before 0.3, the service had a daemon of its own.
+            other_file: self.directory.as_ref().map(|directory| {
                 address_file(&former_state_home(directory, name), &self.cluster, former_owner)
             }),
             shared: shared.cloned(),
             ..self.clone()
         }
+    }
+
+    /// Returns the hints for a stand-in whose services all have addresses of their own.
+    pub(super) fn for_stand_in(&self) -> Self {
+        let file = |owner: &str| self.directory.as_ref().map(|it| address_file(it, &self.cluster, owner));
+        Self {
+            file: file(&format!("{DAEMON_SERVICE}@")),
+            other_file: file(&services_owner(None)),
+            ..self.clone()
+        }
+    }
+
+    /// Whether an earlier start has made this choice.
+    pub(super) fn has_saved_choice(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.exists())
     }
 
     /// Chooses among the addresses that a selector accepts.
@@ -114,7 +138,11 @@ impl AddressHints {
         selector: Option<&str>,
     ) -> Result<DerivedAddress, Vec<&'a InterfaceAddress>> {
         if let Some(shared) = &self.shared {
-            return Ok(shared.clone());
+            // The services need their own record, for the time when `[node]` is gone.
+            return Ok(DerivedAddress {
+                file: shared.file.as_ref().and(self.file.clone()),
+                ..shared.clone()
+            });
         }
 
         let announces_all = selector == Some(ALL_INTERFACES);
@@ -123,7 +151,7 @@ impl AddressHints {
             return Ok(DerivedAddress { address, is_fallback: false, announces_all, file: None });
         }
 
-        let mut files = self.file.iter().chain(&self.former_file);
+        let mut files = self.file.iter().chain(&self.other_file);
         let saved = files.find_map(|file| fs::read_to_string(file).ok()).unwrap_or_default();
         let saved = saved.trim().split_once(' ').and_then(|(address, interface)| {
             Some(InterfaceAddress {
@@ -174,6 +202,11 @@ pub(crate) fn protect_saved_addresses(directory: &Path) {
     }
 }
 
+/// Returns the name in the file of the services that have this `interface`.
+fn services_owner(interface: Option<&str>) -> String {
+    format!("{DAEMON_SERVICE}{}", prefixed("-", interface))
+}
+
 fn address_file(directory: &Path, cluster: &str, owner: &str) -> PathBuf {
     directory.join(format!("{cluster}-{owner}.{EXTENSION}").replace('/', "_"))
 }
@@ -190,6 +223,13 @@ fn is_stand_in(address: &InterfaceAddress, saved: &InterfaceAddress, selector: O
     let is_virtual_ip = is_single(address) && !is_single(saved);
     let is_other_family = address.address.addr().is_ipv4() != saved.address.addr().is_ipv4();
     saved.interface != address.interface || is_virtual_ip || is_other_family
+}
+
+/// Returns the base directory for the state of the daemon that uses `config`. `check` and `doctor` lack a systemd service's
+/// environment, and still have to agree with it.
+pub(crate) fn state_home_of(config: &Path, env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    let of_service = if env("STATE_DIRECTORY").is_none() { service_state(config) } else { None };
+    of_service.or_else(|| state_home(env))
 }
 
 /// Returns the state directory of the systemd service that uses `config`, if this user can read it.

@@ -71,8 +71,18 @@ pub(crate) struct LoadedConfig {
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceError {
     pub(crate) error: Diagnostic,
-    /// Whether the service goes on with its earlier options, until the daemon restarts.
-    pub(crate) is_running: bool,
+    pub(crate) fate: ServiceFate,
+}
+
+/// What becomes of a service that has an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServiceFate {
+    /// It goes on with its last good options.
+    Kept,
+    /// It has none, and doesn't run.
+    Skipped,
+    /// It's running, but `[node]` now has its name or its address.
+    Displaced,
 }
 
 /// A file, and where its keys are.

@@ -1,8 +1,11 @@
 //! Parses TOML into a JSON value, recording each key's line number.
 
+use std::collections::BTreeMap;
+
 use cluster_sdk::config::key_path;
+use serde::Deserialize as _;
 use serde_json::{Map, Number, Value};
-use toml::de::{DeTable, DeValue};
+use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 use super::{
     diagnostic::SpanMap,
@@ -19,6 +22,8 @@ pub(super) struct Document {
     pub(super) value: Value,
     pub(super) spans: SpanMap,
     pub(super) errors: Problems,
+    /// Each table in `[services]` as TOML, with its variables unexpanded.
+    pub(super) written_services: BTreeMap<String, String>,
 }
 
 struct DocumentReader<'a> {
@@ -44,6 +49,14 @@ impl Document {
             let line = err.span().map_or(1, |span| reader.line(span.start));
             (line, format!("invalid TOML: {}", err.message()))
         })?;
+
+        let services = table.get_ref().get("services").and_then(|services| services.get_ref().as_table());
+        for (name, options) in services.into_iter().flatten() {
+            // What fails here is an error in the table too.
+            if let Ok(options) = toml::Table::deserialize(ValueDeserializer::from(options.clone())) {
+                reader.document.written_services.insert(name.get_ref().to_string(), options.to_string());
+            }
+        }
 
         let value = reader.value(&DeValue::Table(table.into_inner()), "", 0);
         Ok(Self { value, ..reader.document })

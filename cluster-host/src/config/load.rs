@@ -24,7 +24,7 @@ use super::{
     file_rules::FileRules,
     hooks,
     problems::Problems,
-    services::{self, RunningServices, Tables},
+    services::{self, NothingRuns, Running, Tables},
     settings::WrittenSecret,
     short_form::{self, Expansion},
     text::read,
@@ -50,7 +50,7 @@ impl Config {
         path: &Path,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, ConfigErrors> {
-        load_file(path, &RunningServices::new(), env, None).map_err(ConfigErrors)
+        load_file(path, &NothingRuns, env, None).map_err(ConfigErrors)
     }
 
     /// Parses a config file's text. `path` names the file in errors, and relative paths are resolved against its
@@ -65,17 +65,17 @@ impl Config {
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, ConfigErrors> {
         let document = parse_document(path, text, env).map_err(ConfigErrors)?;
-        load(path, document, Some(&RunningServices::new()), env, None).map_err(ConfigErrors)
+        load(path, document, Some(&NothingRuns), env, None).map_err(ConfigErrors)
     }
 }
 
-/// Loads a file and its services. A service that has errors keeps its `running` options, if there are any.
+/// Loads a file and its services. A service that has errors keeps the options that it is `running` with, if there are any.
 ///
 /// With a registry, this also checks the plugins' options, after applying the file's `[plugins]` to it. If those have
 /// errors, no plugin is loaded.
 pub(crate) fn load_file(
     path: &Path,
-    running: &RunningServices,
+    running: &dyn Running,
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
@@ -137,12 +137,12 @@ fn parse_document(
 fn load(
     path: &Path,
     mut document: Document,
-    running: Option<&RunningServices>,
+    running: Option<&dyn Running>,
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let services = running.map(|running| (running, Tables::take(&mut document)));
-    let Document { mut value, spans, mut errors } = document;
+    let Document { mut value, spans, mut errors, .. } = document;
     // JSON from a parent process has no lines, and follows libcluster's rules.
     let directory = path.parent().filter(|_| !spans.is_empty());
     let mut files = Vec::new();

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, node, problems::Problems,
+    TopologyConfig, node, problems::Problems, service_sources::ServiceSources,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -45,6 +45,9 @@ pub(crate) struct Config {
     #[serde(default, deserialize_with = "node::services")]
     #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>", extend("default" = {}))]
     pub(crate) services: BTreeMap<String, NodeConfig>,
+    /// The options that the services run with, as they were written.
+    #[serde(skip)]
+    pub(crate) sources: ServiceSources,
     /// The node that answers for the services if there is no `[node]`.
     #[serde(skip)]
     pub(crate) daemon_node: Option<NodeConfig>,

@@ -1,6 +1,7 @@
 mod files;
 mod hooks;
 mod seeds;
+mod services;
 mod third_parties;
 
 use std::{collections::HashMap, path::Path};

@@ -14,13 +14,16 @@ use rustix::{
 use tracing::warn;
 
 use super::StateError;
-use crate::io::retry;
+use crate::{config::Config, io::retry};
 
 pub(super) const JOURNAL: &str = "journal";
+pub(super) const SERVICES: &str = "services.json";
+/// What takes the place of the node's name in the directory of a daemon without `[node]`, followed by a hash.
+const WATCHER: &str = "watcher-";
 const LOCK: &str = "lock";
 pub(super) const DIRECTORY_MODE: u32 = 0o700;
 pub(super) const FILE_MODE: u32 = 0o600;
-const OTHERS_WRITE: u32 = 0o022;
+pub(super) const OTHERS_WRITE: u32 = 0o022;
 const PERMISSIONS: u32 = 0o7777;
 
 /// A state directory that this process has locked.
@@ -99,4 +102,29 @@ pub(super) fn default_directories(home: &Path, cluster: &str) -> Vec<PathBuf> {
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
         .map(|entry| entry.path())
         .collect()
+}
+
+/// Returns the [default directory](default_directory) of the daemon that has read `config` from `file`.
+pub(crate) fn default_directory_of(home: &Path, config: &Config, file: &Path) -> PathBuf {
+    let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
+    default_directory(home, &config.cluster, &node)
+}
+
+/// Names the state of a daemon without `[node]`. Only their config files tell those on one machine apart, and the name must not
+/// change as services come and go.
+pub(crate) fn watcher_name(file: &Path) -> String {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    format!("{WATCHER}{:08x}", crc32fast::hash(file.as_os_str().as_encoded_bytes()))
+}
+
+/// Whether a default directory has a [`watcher_name`].
+pub(super) fn is_named_after_a_file(directory: &Path, cluster: &str) -> bool {
+    let prefix = default_directory(&directory.with_file_name(""), cluster, WATCHER);
+    directory.as_os_str().as_encoded_bytes().starts_with(prefix.as_os_str().as_encoded_bytes())
+}
+
+/// Whether a daemon is running with this state directory.
+pub(super) fn is_in_use(directory: &Path) -> bool {
+    let lock = File::open(directory.join(LOCK));
+    lock.is_ok_and(|lock| flock(&lock, FlockOperation::NonBlockingLockShared).is_err())
 }

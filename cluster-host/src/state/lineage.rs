@@ -15,7 +15,7 @@ use libcluster_engine::{DesiredState, SavedNode};
 
 use super::{
     JournalContent, StoreKey,
-    directory::{JOURNAL, default_directories},
+    directory::{JOURNAL, SERVICES, default_directories},
     migration::former_nodes,
 };
 
@@ -35,11 +35,12 @@ pub(crate) struct Lineage<'a> {
 impl Lineage<'_> {
     /// Returns the nodes that a daemon continues from, the latest first. `own` is its own journal.
     pub(crate) fn saved_nodes(&self, own: &JournalContent, desired: &DesiredState) -> Vec<SavedNode> {
-        let names = desired.locals.values().map(|node| &node.name).collect();
-        let mut nodes = self.nodes(own, &names);
+        let names = BTreeSet::from_iter(desired.locals.values().map(|node| &node.name));
+        let mut nodes = self.nodes(own, |name| names.contains(name));
 
         // The journals from before 0.3 only count until this daemon has run services itself.
-        let has_run_services = own.snapshot.locals().any(|it| !it.is_self);
+        let has_run_services =
+            self.own.join(SERVICES).exists() || own.snapshot.locals().any(|it| !it.is_self);
         if let Some(home) = self.home
             && !has_run_services
         {
@@ -48,20 +49,24 @@ impl Lineage<'_> {
         nodes
     }
 
-    /// Returns the nodes of the daemon's own journal, and of the newer ones that have any of these names.
-    pub(super) fn nodes(&self, own: &JournalContent, names: &BTreeSet<&NodeName>) -> Vec<SavedNode> {
+    /// Returns the nodes of the daemon's own journal, and of the newer ones that have any of the wanted ones.
+    pub(super) fn nodes(
+        &self,
+        own: &JournalContent,
+        is_wanted: impl Fn(&NodeName) -> bool,
+    ) -> Vec<SavedNode> {
         let key = self.any_node();
         let journals =
             self.newer_directories().into_iter().filter_map(|it| JournalContent::of_other_daemon(&it, &key));
         let mut generations =
             Vec::from_iter(journals.map(|it| SavedNode::all(&it.snapshot, it.is_same_boot)));
-        generations.retain(|nodes| nodes.iter().any(|node| names.contains(&node.member.name)));
+        generations.retain(|nodes| nodes.iter().any(|node| is_wanted(&node.member.name)));
         generations.push(SavedNode::all(&own.snapshot, own.is_same_boot));
         latest(generations)
     }
 
     /// Returns the directories whose journals were written after the daemon's own, the newest first.
-    fn newer_directories(&self) -> Vec<PathBuf> {
+    pub(super) fn newer_directories(&self) -> Vec<PathBuf> {
         let own = written_at(self.own);
         let all = self.home.into_iter().flat_map(|home| default_directories(home, &self.key.cluster));
         let mut newer =

@@ -19,8 +19,9 @@ use super::{
     crashes::Crashes,
     journal::{Journal, OpenJournal, Saved, Written},
     load::JournalContent,
+    services,
 };
-use crate::{clock, io::pace::Pace};
+use crate::{clock, config::ServiceSources, io::pace::Pace};
 
 const STACK_BYTES: usize = 256 << 10;
 /// A write that takes this long makes the disk slow. A start doesn't wait any longer for the mark to be cleared.
@@ -69,9 +70,20 @@ struct Orders {
     assignment: Option<Assignment>,
     /// Set while there is something new to save.
     unsaved: Option<LogSettings>,
+    /// The services' options, while they have yet to be saved.
+    services: Option<ServiceSources>,
     /// The last event that a command has waited for.
     awaited_revision: u64,
     end: Option<SaverEnd>,
+}
+
+/// What the thread saves in one go.
+#[derive(Debug)]
+struct Job {
+    log: Option<LogSettings>,
+    services: Option<ServiceSources>,
+    /// Whether the daemon has stopped, so that it's the last one.
+    has_stopped: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,6 +171,13 @@ impl SaveStatus {
         self.0.as_ref().map(|it| it.progress.borrow().health(clock::now().instant)).unwrap_or_default()
     }
 
+    /// Has the services' last good options saved, if there is a state directory.
+    pub(crate) fn save_services(&self, services: ServiceSources) {
+        if let Some(Observer { orders, .. }) = &self.0 {
+            orders.change(|orders| orders.services = Some(services));
+        }
+    }
+
     /// Waits briefly until an event is on disk, or returns why it isn't. Without a state directory, there is no wait.
     pub(crate) async fn wait_saved(&self, revision: u64) -> Result<(), Arc<str>> {
         let Some(Observer { mut progress, orders }) = self.0.clone() else { return Ok(()) };
@@ -189,26 +208,35 @@ impl SharedOrders {
         orders.assignment.take()
     }
 
-    /// Waits until there is something to save, and returns whether it's the last time. Returns `None` at the end.
-    fn next(&self) -> Option<(LogSettings, bool)> {
+    /// Waits until there is something to save. Returns `None` at the end.
+    fn next(&self) -> Option<Job> {
+        let is_idle = |orders: &Orders| orders.unsaved.is_none() && orders.services.is_none();
         let mut orders = self.orders.lock();
-        self.changed.wait_while(&mut orders, |it| it.unsaved.is_none() && it.end.is_none());
-        Some((orders.unsaved.take()?, orders.end == Some(SaverEnd::CleanStop)))
+        self.changed.wait_while(&mut orders, |it| is_idle(it) && it.end.is_none());
+        if is_idle(&orders) {
+            return None;
+        }
+
+        let has_stopped = orders.end == Some(SaverEnd::CleanStop);
+        Some(Job { log: orders.unsaved.take(), services: orders.services.take(), has_stopped })
     }
 
-    /// Lets changes collect for a while, unless the daemon stops, or a command waits for an event after `saved_revision`.
+    /// Lets changes collect for a while, unless the daemon stops or reloads, or a command waits for an event after `saved_revision`.
     fn pause(&self, time: Duration, saved_revision: u64) {
         let mut orders = self.orders.lock();
-        let can_wait = |it: &mut Orders| it.end.is_none() && it.awaited_revision <= saved_revision;
+        let can_wait = |it: &mut Orders| {
+            it.end.is_none() && it.services.is_none() && it.awaited_revision <= saved_revision
+        };
         self.changed.wait_while_for(&mut orders, can_wait, time);
     }
 
     /// Orders another attempt after a pause, unless the daemon stops first.
-    fn retry(&self, settings: LogSettings) {
+    fn retry(&self, job: Job) {
         let mut orders = self.orders.lock();
         self.changed.wait_while_for(&mut orders, |it| it.end.is_none(), RETRY_INTERVAL);
         if orders.end.is_none() {
-            orders.unsaved.get_or_insert(settings);
+            orders.unsaved = orders.unsaved.take().or(job.log);
+            orders.services = orders.services.take().or(job.services);
         }
     }
 }
@@ -253,13 +281,24 @@ impl SaverThread {
         self.journal.open = file.map(|file| OpenJournal { file, saved });
 
         let mut pace = Pace::default();
-        while let Some((settings, has_stopped)) = self.orders.next() {
-            match self.write(|journal| journal.save(&log, settings.clone(), has_stopped)) {
-                Some(Written { revision, bytes }) => {
-                    self.progress.send_modify(|progress| progress.revision = revision);
+        while let Some(job) = self.orders.next() {
+            let mut written = None;
+            let result = self.write(|journal| {
+                if let Some(settings) = &job.log {
+                    written = Some(journal.save(&log, settings.clone(), job.has_stopped)?);
+                }
+                job.services.iter().try_for_each(|sources| services::write(journal.directory.path(), sources))
+            });
+
+            if let Some(Written { revision, .. }) = written {
+                self.progress.send_modify(|progress| progress.revision = revision);
+            }
+            match (result, written) {
+                (None, _) => self.orders.retry(job),
+                (Some(()), Some(Written { revision, bytes })) => {
                     self.orders.pause(pace.pause_after(bytes, clock::now().instant), revision);
                 }
-                None => self.orders.retry(settings),
+                (Some(()), None) => {}
             }
         }
     }

@@ -50,6 +50,8 @@ pub(crate) struct Counters {
     pub(crate) is_refused: AtomicBool,
     /// Whether the last search for restart risks found any.
     pub(crate) is_restart_at_risk: AtomicBool,
+    /// The errors in the services, as of the start or the last reload.
+    pub(crate) service_errors: AtomicU64,
     pub(crate) plugin_files: Mutex<Plugins>,
     /// The last DNS answer that left out instances even over TCP: its description, and when it was sent.
     incomplete_answer: Mutex<Option<(String, Instant)>>,
@@ -76,6 +78,7 @@ impl Counters {
             unresolved_hosts: AtomicU64::new(0),
             is_refused: AtomicBool::new(false),
             is_restart_at_risk: AtomicBool::new(false),
+            service_errors: AtomicU64::default(),
             plugin_files: Mutex::default(),
             incomplete_answer: Mutex::default(),
         }

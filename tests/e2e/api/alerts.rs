@@ -24,7 +24,7 @@ use crate::harness::{
     lab::{self, GOSSIP_PORT, Lab, tool},
 };
 
-const MACHINES: usize = 26;
+const MACHINES: usize = 27;
 const PROBE_PORT: u16 = 4445;
 const SECRET: &str = "secret = \"the secret of the tests\"";
 const WRONG_SECRET: &str = "secret = \"the secret of another cluster\"";
@@ -76,6 +76,7 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
             crashing_plugin(&mut site),
             damaged_plugin_file(&mut site),
             invalid_config(&mut site),
+            invalid_service(&mut site),
             stuck_consumers(&mut site),
             full_disk(&mut site),
         ];
@@ -351,6 +352,17 @@ fn invalid_config<'a>(site: &mut Site<'a>) -> Fault<'a> {
 
     Fault::new(&[("ClusterReloadRejected", "invalid")], move || {
         write_file(&daemon.config_file(), "[node");
+        assert!(!daemon.cli("reload").status.success());
+    })
+}
+
+fn invalid_service<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let daemon = site.start("typo", &format!("{SECRET}\nnode.name = \"app@host\""));
+
+    Fault::new(&[("ClusterServiceConfigError", "typo")], move || {
+        let directory = daemon.config_file().with_extension("services");
+        fs::create_dir(&directory).unwrap();
+        write_file(&directory.join("web.toml"), "prot = 8080");
         assert!(!daemon.cli("reload").status.success());
     })
 }

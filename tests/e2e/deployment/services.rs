@@ -103,7 +103,7 @@ fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
         ("typo.toml", "prot = 8097\n"),
         ("empty.toml", ""),
         ("clash.toml", "interface = 'lo'\nservice = 'web'\nport = 8080\n"),
-        ("a-thief.toml", "interface = 'lo'\nport = 8081\n"),
+        ("a-thief.toml", "interface = 'lo'\nservice = 'web'\nport = 8081\n"),
         (".hidden.toml", "interface = 'lo'\nport = 8098\n"),
         ("backup.toml~", "interface = 'lo'\nport = 8099\n"),
         ("api.toml", "\u{feff}interface = 'lo'\r\nport = 8090\r\n"),

@@ -14,10 +14,11 @@ use tokio::{task::spawn_blocking, time::sleep};
 use tracing::info;
 
 use crate::{
-    config::{Config, DiagnosticOrigin, LoadedConfig, NodeConfig},
+    config::{self, DiagnosticOrigin, LoadedConfig, NodeConfig, state_home},
     host::HostHandle,
     net::InterfaceAddress,
     platform,
+    state::SavedServices,
 };
 
 /// How often to look at the machine's addresses.
@@ -72,6 +73,12 @@ impl NetworkWatch {
     }
 }
 
+/// Reads the configuration with the machine's current addresses. A service with a bad file has its last good options.
+pub(super) fn load_as_a_start_would(file: &Path) -> Option<LoadedConfig> {
+    let saved = SavedServices::to_run(file, state_home(&platform::variable));
+    config::load_file(file, &saved, &platform::variable, None).ok()
+}
+
 /// Returns the machine's addresses, without the link-local one that each container's `veth` adds.
 pub(super) fn usable_addresses() -> Vec<InterfaceAddress> {
     let mut all = InterfaceAddress::all();
@@ -82,7 +89,7 @@ pub(super) fn usable_addresses() -> Vec<InterfaceAddress> {
 impl DerivedNodes {
     /// Returns `None` if the configuration has errors or yields no node, as it does without any network. This blocks.
     fn read(file: &Path) -> Option<Self> {
-        let loaded = Config::load(file, &platform::variable).ok()?;
+        let loaded = load_as_a_start_would(file)?;
         loaded.config.own_node().is_some().then(|| Self::of(&loaded))
     }
 

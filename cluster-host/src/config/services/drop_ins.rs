@@ -7,6 +7,9 @@ use std::{
 
 use crate::io::permissions::has_trusted_owner;
 
+/// The services' names, each with its file.
+pub(super) type Files = Vec<(String, PathBuf)>;
+
 /// Why a directory's files aren't used.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DirectoryError {
@@ -27,7 +30,7 @@ pub(crate) fn services_directory(config: &Path) -> PathBuf {
 
 /// Returns the services' names and files, sorted by name. Editors' and package managers' leftovers have other endings, or
 /// are hidden.
-pub(super) fn list(config: &Path) -> Result<Vec<(String, PathBuf)>, DirectoryError> {
+pub(super) fn list(config: &Path) -> Result<Files, DirectoryError> {
     let directory = services_directory(config);
     let entries = match fs::read_dir(&directory) {
         // A link that leads nowhere may be in the middle of a deploy, and must not remove the services.

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use super::super::services::NothingRuns;
 use super::*;
 use crate::resolved::ResolvedConfig;
 
@@ -14,7 +15,7 @@ fn registry() -> PluginRegistry {
 fn errors_in(directory: &Path, text: &str) -> String {
     let file = directory.join("host.toml");
     fs::write(&file, text).unwrap();
-    let errors = load_file(&file, &[].into(), &|_| None, Some(&mut registry())).err().unwrap_or_default();
+    let errors = load_file(&file, &NothingRuns, &|_| None, Some(&mut registry())).err().unwrap_or_default();
     lines(&errors).replace(&format!("{}/", directory.display()), "")
 }
 

@@ -77,13 +77,14 @@ fn review(text: &str) -> String {
     let mut registry =
         plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin).unwrap();
 
-    let (diagnostics, derived) = match config::load_file(&file, &[].into(), &|_| None, Some(&mut registry)) {
-        Ok(loaded) => {
-            let diagnostics = [loaded.plugin_errors.clone(), config::warnings(&loaded)].concat();
-            (diagnostics, format!("{:?}", loaded.config.topologies))
-        }
-        Err(errors) => (errors, String::new()),
-    };
+    let (diagnostics, derived) =
+        match config::load_file(&file, &config::services::NothingRuns, &|_| None, Some(&mut registry)) {
+            Ok(loaded) => {
+                let diagnostics = [loaded.plugin_errors.clone(), config::warnings(&loaded)].concat();
+                (diagnostics, format!("{:?}", loaded.config.topologies))
+            }
+            Err(errors) => (errors, String::new()),
+        };
     let lines = diagnostics.iter().map(|it| format!("{}: {}; {:?}\n", it.path, it.message, it.help));
     lines.chain([derived]).collect()
 }

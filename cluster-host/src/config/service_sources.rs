@@ -1,0 +1,23 @@
+//! The options that the services run with, in the form that is safe to save.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The last good options of a configuration's services, as the state directory has them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceSources {
+    pub(crate) cluster: String,
+    /// The config file's absolute path.
+    pub(crate) config_file: String,
+    pub(crate) services: BTreeMap<String, ServiceSource>,
+}
+
+/// A service's options as they were written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceSource {
+    /// Whether they are from a drop-in file, and not from a table.
+    pub(super) is_file: bool,
+    /// The options in TOML. Their variables aren't expanded, because those may be secrets.
+    pub(super) options: String,
+}

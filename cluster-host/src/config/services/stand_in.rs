@@ -1,0 +1,62 @@
+//! Gives a daemon without `[node]` a node that answers the failure detector for its services.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use crate::{
+    config::{
+        LoadedConfig, NodeConfig,
+        address::{AddressHints, DerivedAddress},
+    },
+    net::{InterfaceAddress, Locality, host_and_port},
+};
+
+/// Adds the stand-in at the address of one of the services, preferably at one that was `derived` from the machine's.
+pub(super) fn add(
+    loaded: &mut LoadedConfig,
+    derived: &BTreeMap<String, DerivedAddress>,
+    hints: &AddressHints,
+) {
+    if loaded.config.services.is_empty() {
+        return;
+    }
+    let machine = InterfaceAddress::all();
+    let hints = hints.for_stand_in();
+
+    // At boot, the containers' bridge may not exist yet, which makes their addresses look like NAT's.
+    let had_containers = hints.has_saved_choice();
+    let is_container = |service: &NodeConfig| match ip_of(service).map(|ip| Locality::of(ip, &machine)) {
+        Some(Locality::Neighbor) => true,
+        Some(Locality::Foreign) => had_containers,
+        Some(Locality::Own) | None => false,
+    };
+    let rank = |(name, node): &(&String, &NodeConfig)| {
+        let is_derived = derived.contains_key(*name);
+        (!is_derived, is_container(node), node.interface.is_some(), node.loopback_address().is_some())
+    };
+    let Some((name, service)) = loaded.config.services.iter().min_by_key(rank) else { return };
+
+    // Nothing answers for us at a container's address, and that address changes with each container.
+    if is_container(service)
+        && let Ok(own) = hints.choose(&machine, None)
+    {
+        let host = own.address.address.addr().to_string();
+        loaded.config.daemon_node = NodeConfig::stand_in(&host, vec![host.clone()], None);
+        loaded.derived_address = Some(own);
+        return;
+    }
+
+    let address = derived.get(name).cloned();
+    let host = address
+        .as_ref()
+        .map_or_else(|| service.name.host().to_owned(), |it| it.address.address.addr().to_string());
+    let hosts = service.addresses.iter().map(|address| host_and_port(address).0.to_owned()).collect();
+    loaded.config.daemon_node = NodeConfig::stand_in(&host, hosts, service.interface.clone());
+    loaded.derived_address = address;
+}
+
+/// Returns the IP address at which a service is reached, unless that's a host name.
+fn ip_of(service: &NodeConfig) -> Option<IpAddr> {
+    let host =
+        service.addresses.first().map_or_else(|| service.name.host(), |address| host_and_port(address).0);
+    host.parse().ok()
+}

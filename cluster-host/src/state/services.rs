@@ -1,0 +1,171 @@
+//! The file `services.json`: each service's last good options, so that it outlasts a restart even if its file is bad.
+//!
+//! ```json
+//! {"cluster": "shop", "config_file": "/etc/cluster-host/cluster.toml",
+//!  "services": {"web": {"is_file": true, "options": "port = \"${PORT}\"\n"}}}
+//! ```
+//!
+//! The options can have commands, so the file only counts if it belongs to the daemon's user, and nobody else can change it.
+
+use std::{
+    cell::OnceCell,
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read as _},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use cluster_core::{Member, NodeName};
+use libcluster_engine::SavedNode;
+use rustix::{
+    fs::{Mode, OFlags},
+    process::geteuid,
+};
+use tracing::warn;
+
+use super::{
+    JournalContent, Lineage, StoreKey,
+    directory::{FILE_MODE, OTHERS_WRITE, SERVICES, default_directory_of, is_in_use, is_named_after_a_file},
+};
+use crate::{
+    config::{Config, Running, RunningService, ServiceSources},
+    io::atomic_file::atomic_write,
+    platform,
+};
+
+/// How much of the file is read: the options of 256 services, at the size limit of a config file each.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// What the daemon with one config file has last run.
+#[derive(Debug)]
+pub(crate) struct SavedServices<'a> {
+    config_file: &'a Path,
+    /// The directory that has the default state directories.
+    home: Option<PathBuf>,
+    purpose: Purpose,
+    /// A journal can be large, so it's only read if it's needed.
+    nodes: OnceCell<Vec<SavedNode>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// This process is the daemon, and will run the options.
+    Run,
+    /// It only parses them. So the daemon's user may be another, which is then the one that owns the directory.
+    Check,
+}
+
+impl<'a> SavedServices<'a> {
+    /// Returns the services for a daemon that is starting.
+    pub(crate) fn to_run(config_file: &'a Path, home: Option<PathBuf>) -> Self {
+        Self { config_file, home, purpose: Purpose::Run, nodes: OnceCell::new() }
+    }
+
+    /// Returns them for a command that predicts what the daemon would do.
+    pub(crate) fn to_check(config_file: &'a Path, home: Option<PathBuf>) -> Self {
+        Self { purpose: Purpose::Check, ..Self::to_run(config_file, home) }
+    }
+
+    /// Runs a query on the daemon's state, unless it has none.
+    fn with_lineage<T>(&self, config: &Config, query: impl FnOnce(Lineage<'_>) -> Option<T>) -> Option<T> {
+        if !config.state.enabled {
+            return None;
+        }
+        let default = || Some(default_directory_of(self.home.as_ref()?, config, self.config_file));
+        let own = config.state.directory.clone().or_else(default)?;
+        let key = StoreKey { cluster: config.cluster.clone(), node: None, boot_id: platform::boot_id().ok() };
+        query(Lineage { own: &own, home: self.home.as_deref(), key: &key })
+    }
+
+    /// Finds the options that this daemon saved last, which may have been in another directory.
+    fn sources(&self, config: &Config, lineage: &Lineage<'_>) -> Option<ServiceSources> {
+        let read = |directory: &Path| {
+            let text = read_trusted(directory, self.purpose)
+                .inspect_err(|error| warn_unread(directory, error))
+                .ok()?;
+            let sources = serde_json::from_slice::<ServiceSources>(&text).ok()?;
+            (sources.cluster == config.cluster).then_some(sources)
+        };
+        let newer =
+            Vec::from_iter(lineage.newer_directories().into_iter().filter_map(|it| Some((read(&it)?, it))));
+
+        // Adding, removing or renaming `[node]` changes the directory, but not the config file.
+        let path = std::path::absolute(self.config_file).ok()?;
+        let has_same_file =
+            |(sources, _): &&(ServiceSources, PathBuf)| Path::new(&sources.config_file) == path;
+        // Without `[node]`, so does moving the config file, as to the directory of a new release.
+        let has_moved = |(sources, directory): &&(ServiceSources, PathBuf)| {
+            config.node.is_none()
+                && is_named_after_a_file(directory, &config.cluster)
+                && Path::new(&sources.config_file).file_name() == path.file_name()
+                && !is_in_use(directory)
+        };
+        let of_same_file = newer.iter().find(has_same_file).map(|(sources, _)| sources.clone());
+        of_same_file
+            .or_else(|| read(lineage.own))
+            .or_else(|| newer.iter().find(has_moved).map(|(sources, _)| sources.clone()))
+    }
+}
+
+impl Running for SavedServices<'_> {
+    fn services(&self, config: &Config) -> BTreeMap<String, RunningService> {
+        let services = self.with_lineage(config, |lineage| {
+            if let Some(sources) = self.sources(config, &lineage) {
+                return Some(RunningService::all(&sources));
+            }
+            // Release 0.3 didn't save any options, but its journal shows who has won each clash.
+            let journal = JournalContent::of_other_daemon(lineage.own, lineage.key)?;
+            let names = journal.snapshot.locals().filter_map(|member| member.evidence.instance.as_deref());
+            Some(names.map(|name| (name.to_owned(), RunningService::default())).collect())
+        });
+        services.unwrap_or_default()
+    }
+
+    fn member(&self, config: &Config, name: &NodeName) -> Option<Arc<Member>> {
+        let nodes = self.nodes.get_or_init(|| {
+            let nodes = self.with_lineage(config, |lineage| {
+                let own = JournalContent::of_other_daemon(lineage.own, lineage.key).unwrap_or_default();
+                Some(lineage.nodes(&own, |_| true))
+            });
+            nodes.unwrap_or_default()
+        });
+        let saved = nodes.iter().find(|saved| saved.member.name == *name)?;
+        saved.is_same_boot.then(|| Arc::clone(&saved.member))
+    }
+}
+
+/// Writes the file, unless it's up to date. A daemon that has never run a service doesn't get one. This blocks.
+pub(super) fn write(directory: &Path, sources: &ServiceSources) -> io::Result<()> {
+    let text = serde_json::to_vec(sources)?;
+    match read_trusted(directory, Purpose::Run) {
+        Ok(saved) if saved == text => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && sources.services.is_empty() => Ok(()),
+        _ => atomic_write(&text, &directory.join(SERVICES), FILE_MODE),
+    }
+}
+
+fn read_trusted(directory: &Path, purpose: Purpose) -> io::Result<Vec<u8>> {
+    // Opening a named pipe would hang.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(directory.join(SERVICES), flags, Mode::empty())?);
+    let user = match purpose {
+        Purpose::Run => geteuid().as_raw(),
+        Purpose::Check => directory.metadata()?.uid(),
+    };
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.uid() != user || metadata.mode() & OTHERS_WRITE != 0 {
+        return Err(io::Error::other("it isn't a regular file that only the daemon's user can change"));
+    }
+
+    let mut text = Vec::new();
+    file.take(FILE_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(text)
+}
+
+fn warn_unread(directory: &Path, error: &io::Error) {
+    if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
+        warn!(file = %directory.join(SERVICES).display(), err = %error, "ignoring the services' saved options");
+    }
+}
