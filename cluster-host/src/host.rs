@@ -78,9 +78,12 @@ impl Host {
     }
 
     async fn stop_for(self, reason: Stop) {
-        let Self { engine, hooks, serving, servers, .. } = self;
+        let Self { handle, engine, hooks, serving, servers, .. } = self;
         drop(serving);
         engine.stop(reason).await;
+        if let Some(files) = &handle.holds {
+            files.flush().await;
+        }
         hooks.stop().await;
         for server in servers {
             let _result = server.await;
