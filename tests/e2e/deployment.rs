@@ -2,6 +2,7 @@
 
 mod holds;
 mod install;
+mod local_nodes;
 mod machine;
 mod manifests;
 mod services;

@@ -87,8 +87,9 @@ impl Detector {
         self.context.local.version
     }
 
-    /// Returns how the daemon describes its own node.
-    pub(crate) fn description(&self) -> &Description {
+    /// Returns what the detector says about the local node.
+    #[must_use]
+    pub fn description(&self) -> &Description {
         &self.context.local.description
     }
 

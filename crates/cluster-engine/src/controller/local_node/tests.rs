@@ -19,7 +19,7 @@ fn tracker_with_connector() -> LocalNodeTracker {
 
 /// Returns a configuration whose one attribute has this size.
 fn with_attribute(bytes: usize) -> LocalNode {
-    LocalNode::default().with_attributes([("configured".to_owned(), "x".repeat(bytes))].into())
+    tracker().local.with_attributes([("configured".to_owned(), "x".repeat(bytes))].into())
 }
 
 fn up(name: &str, incarnation: u64, outlives_host: bool) -> LocalReport {
