@@ -8,8 +8,8 @@
 //!
 //! The [`controller`] makes all decisions and does no I/O. The driver runs it on a thread of its own.
 //!
-//! The engine opens no file except for its secrets and [holds](hold_file). Saved state comes in as values, and goes out through [`EventStore`] and
-//! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
+//! The engine opens no file except for its secrets and [holds](hold_file). Saved state comes in as values, and goes out through [`EventStore`],
+//! [`PeerStore`] and [`HoldStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
 
 #![forbid(unsafe_code)]
 
