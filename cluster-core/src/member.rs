@@ -307,6 +307,19 @@ impl Member {
         Self { answers: Some(self.answers()), evidence: SavedEvidence::default(), ..self.clone() }
     }
 
+    /// Replaces the reason of a local member's failing check with the announced one. The full reason may quote a command's
+    /// output, and so a secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_check_output(&self, reason: Reason) -> Reason {
+        match &self.evidence.failure {
+            Some(announced) if self.is_local() && reason.code() == Some(ReasonCode::CheckFailed) => {
+                reason.map_message(|_| announced.to_string())
+            }
+            _ => reason,
+        }
+    }
+
     /// Returns the stable code of the reason for the state, if there is one.
     #[must_use]
     pub fn reason_code(&self) -> Option<ReasonCode> {

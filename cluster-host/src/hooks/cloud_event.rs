@@ -66,7 +66,7 @@ impl CloudEvent {
     ) -> Result<Self, serde_json::Error> {
         let mut event = event.clone();
         if let Some(member) = event.member.take() {
-            event.reason = event.reason.map(|reason| without_check_output(reason, &member));
+            event.reason = event.reason.map(|reason| member.without_check_output(reason));
             event.member = Some(published(&member).into());
         }
 
@@ -133,18 +133,8 @@ impl EventAttributes<'_> {
 /// Returns a member as a hook may pass it on to another machine.
 fn published(member: &Member) -> Member {
     let mut published = member.published();
-    published.reason = published.reason.map(|reason| without_check_output(reason, member));
+    published.reason = published.reason.map(|reason| member.without_check_output(reason));
     published
-}
-
-/// Replaces the reason of the local node's failing check, which may quote a command's output, with the announced one.
-fn without_check_output(reason: Reason, member: &Member) -> Reason {
-    match &member.evidence.failure {
-        Some(announced) if member.is_local() && reason.code() == Some(ReasonCode::CheckFailed) => {
-            reason.map_message(|_| announced.to_string())
-        }
-        _ => reason,
-    }
 }
 
 /// Replaces control characters and limits the length, because a reason may contain text from other machines.

@@ -8,7 +8,6 @@ use std::{
     io::{self, BufWriter, ErrorKind, Seek as _, SeekFrom, Write},
     os::unix::fs::MetadataExt as _,
     path::Path,
-    sync::Arc,
 };
 
 use cluster_core::{Batch, Cursor, Event, EventLog, MemberMap, Snapshot};
@@ -129,7 +128,7 @@ impl Journal {
             let mut out = BufWriter::new(file);
             record::write(&mut out, &update.header)?;
             for member in update.members.values() {
-                record::write(&mut out, &Entry { member: Some(Arc::clone(member)), ..Entry::default() })?;
+                record::write(&mut out, &Entry::of_member(member))?;
             }
             write_events(&mut out, batches.iter().flat_map(Batch::events), update.has_stopped)?;
             out.flush()?;
@@ -177,7 +176,7 @@ impl OpenJournal {
         let bytes = self.append(path, |out| {
             for name in self.saved.members.differences(&update.members) {
                 let entry = match update.members.get(name) {
-                    Some(member) => Entry { member: Some(Arc::clone(member)), ..Entry::default() },
+                    Some(member) => Entry::of_member(member),
                     None => Entry { removed: Some(name.clone()), ..Entry::default() },
                 };
                 record::write(out, &entry)?;
@@ -270,7 +269,7 @@ fn write_events<'a>(
     has_stopped: bool,
 ) -> io::Result<()> {
     for event in events {
-        record::write(out, &Entry { event: Some(event.clone()), ..Entry::default() })?;
+        record::write(out, &Entry::of_event(event))?;
     }
     if has_stopped {
         record::write(out, &Entry { stopped: true, ..Entry::default() })?;

@@ -81,6 +81,32 @@ pub(super) struct Entry {
     pub(super) stopped: bool,
 }
 
+impl Entry {
+    pub(super) fn of_member(member: &Arc<Member>) -> Self {
+        Self { member: Some(without_check_output(member)), ..Self::default() }
+    }
+
+    pub(super) fn of_event(event: &Event) -> Self {
+        let mut saved = event.clone();
+        if let Some(member) = &event.member {
+            saved.reason = saved.reason.map(|reason| member.without_check_output(reason));
+            saved.member = Some(without_check_output(member));
+        }
+        Self { event: Some(saved), ..Self::default() }
+    }
+}
+
+/// Keeps what a check's command has printed off the disk.
+fn without_check_output(member: &Arc<Member>) -> Arc<Member> {
+    let mut saved = Arc::clone(member);
+    if member.is_local()
+        && let Some(reason) = member.reason.clone()
+    {
+        Arc::make_mut(&mut saved).reason = Some(member.without_check_output(reason));
+    }
+    saved
+}
+
 /// Writes a record as one line.
 pub(super) fn write(out: &mut impl Write, record: &impl Serialize) -> io::Result<()> {
     let text = serde_json::to_string(record)?;
