@@ -92,6 +92,11 @@ fn check_others_are_undisturbed(
             continue;
         }
 
+        // A daemon that starts has no result for a new address.
+        if is_restart && instance.options != earlier.running[name].options {
+            continue;
+        }
+
         let (old, new) = (&before[name], after.get(name).unwrap_or_else(|| panic!("{name} is gone")));
         assert!(new.is_up, "{name} has stopped serving");
         assert_eq!(new.incarnation, old.incarnation, "{name} has left, and joined again");

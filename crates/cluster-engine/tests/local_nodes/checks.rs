@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cluster_core::{LocalKey, NodeUpdate, Readiness};
 use libcluster_engine::{RoleResult, Stop, controller::Input};
 
-use crate::daemon::{Check, Daemon, Nodes, checked, for_both_kinds, nodes, unchecked};
+use crate::daemon::{Check, Daemon, checked, for_both_kinds, nodes, unchecked};
 
 const OLD: &str = "10.0.0.1:8080";
 const NEW: &str = "10.0.0.1:8081";
@@ -15,21 +15,31 @@ fn shown(daemon: &Daemon) -> (&str, &str) {
 }
 
 #[test]
-fn the_old_address_serves_until_the_new_one_has_a_result() {
-    let changes: [fn(&mut Daemon, Nodes); 2] = [Daemon::reload, Daemon::restart];
-    for change in changes {
-        for (has_passed, state) in [(true, "up"), (false, "down")] {
-            for_both_kinds(|key| {
-                let mut daemon = Daemon::start(nodes([(key, checked("app", OLD))]));
-                change(&mut daemon, nodes([(key, checked("app", NEW))]));
-                assert_eq!(shown(&daemon), ("up", OLD));
-                assert!(!daemon.checks[key].has_passed, "the new address has no failures to spare");
+fn after_a_reload_the_old_address_serves_until_the_new_one_has_a_result() {
+    for (has_passed, state) in [(true, "up"), (false, "down")] {
+        for_both_kinds(|key| {
+            let mut daemon = Daemon::start(nodes([(key, checked("app", OLD))]));
+            daemon.reload(nodes([(key, checked("app", NEW))]));
+            assert_eq!(shown(&daemon), ("up", OLD));
+            assert!(!daemon.checks[key].has_passed, "the new address has no failures to spare");
 
-                daemon.report(key, has_passed);
-                assert_eq!(shown(&daemon), (state, NEW));
-            });
-        }
+            daemon.report(key, has_passed);
+            assert_eq!(shown(&daemon), (state, NEW));
+        });
     }
+}
+
+#[test]
+fn after_a_restart_the_earlier_result_does_not_stand_for_a_new_address() {
+    for_both_kinds(|key| {
+        let mut daemon = Daemon::start(nodes([(key, checked("app", OLD))]));
+        daemon.restart(nodes([(key, checked("app", NEW))]));
+        daemon.wait(Duration::from_secs(3));
+        assert_eq!(shown(&daemon), ("down", NEW));
+
+        daemon.report(key, true);
+        assert_eq!(shown(&daemon), ("up", NEW));
+    });
 }
 
 #[test]

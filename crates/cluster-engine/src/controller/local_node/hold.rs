@@ -5,11 +5,11 @@ use cluster_core::HoldName;
 use crate::holds::Holds;
 
 #[derive(Debug, Clone, Default)]
-pub(in crate::controller) struct NodeHold {
+pub(crate) struct NodeHold {
     /// The name under which the node's own hold is stored. The controller chooses it, once the node's name is known.
-    pub(in crate::controller) name: Option<HoldName>,
+    pub(crate) name: Option<HoldName>,
     /// The same with its host. Another daemon or an operator may have created a hold under either form.
-    pub(in crate::controller) specific_name: Option<HoldName>,
+    pub(crate) specific_name: Option<HoldName>,
     /// The reason for the node's own hold.
     pub(super) own: Option<String>,
     /// The reason for holding the whole machine.
