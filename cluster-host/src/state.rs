@@ -30,6 +30,7 @@ mod record;
 mod restore;
 mod saver;
 mod services;
+mod services_file;
 
 #[cfg(test)]
 mod tests;

@@ -100,3 +100,40 @@ fn latest(generations: Vec<Vec<SavedNode>>) -> Vec<SavedNode> {
 fn written_at(directory: &Path) -> Option<SystemTime> {
     directory.join(JOURNAL).metadata().and_then(|metadata| metadata.modified()).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster_core::{Attributes, Member, MemberState};
+
+    use super::*;
+
+    fn member(name: &str) -> Member {
+        Member::builder()
+            .name(name.parse().unwrap())
+            .is_self(false)
+            .state(MemberState::Leaving)
+            .incarnation(None)
+            .addresses([].into())
+            .attributes(Attributes::default())
+            .topologies([].into())
+            .since(SystemTime::UNIX_EPOCH)
+            .reason(None)
+            .build()
+    }
+
+    #[test]
+    fn a_node_that_its_daemon_has_since_run_without_does_not_continue() {
+        let journal = |names: &[&str]| {
+            Vec::from_iter(
+                names.iter().map(|name| SavedNode { member: Arc::new(member(name)), is_same_boot: true }),
+            )
+        };
+        let newest_first =
+            vec![journal(&["own@h", "v2@h"]), journal(&["second@h"]), journal(&["own@h", "v1@h"])];
+
+        let continued = Vec::from_iter(latest(newest_first).into_iter().map(|it| it.member.name.to_string()));
+        assert_eq!(continued, ["own@h", "v2@h", "second@h"]);
+    }
+}

@@ -19,7 +19,7 @@ use super::{
     crashes::Crashes,
     journal::{Journal, OpenJournal, Saved, Written},
     load::JournalContent,
-    services,
+    services_file,
 };
 use crate::{clock, config::ServiceSources, io::pace::Pace};
 
@@ -287,7 +287,9 @@ impl SaverThread {
                 if let Some(settings) = &job.log {
                     written = Some(journal.save(&log, settings.clone(), job.has_stopped)?);
                 }
-                job.services.iter().try_for_each(|sources| services::write(journal.directory.path(), sources))
+                job.services
+                    .iter()
+                    .try_for_each(|sources| services_file::write(journal.directory.path(), sources))
             });
 
             if let Some(Written { revision, .. }) = written {

@@ -1,42 +1,24 @@
-//! The file `services.json`: each service's last good options, so that it outlasts a restart even if its file is bad.
-//!
-//! ```json
-//! {"cluster": "shop", "config_file": "/etc/cluster-host/cluster.toml",
-//!  "services": {"web": {"is_file": true, "options": "port = \"${PORT}\"\n"}}}
-//! ```
-//!
-//! The options can have commands, so the file only counts if it belongs to the daemon's user, and nobody else can change it.
+//! Tells a daemon that is starting, and `check`, which services ran last.
 
 use std::{
     cell::OnceCell,
     collections::BTreeMap,
-    fs::File,
-    io::{self, Read as _},
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use cluster_core::{Member, NodeName};
 use libcluster_engine::SavedNode;
-use rustix::{
-    fs::{Mode, OFlags},
-    process::geteuid,
-};
-use tracing::warn;
 
 use super::{
     JournalContent, Lineage, StoreKey,
-    directory::{FILE_MODE, OTHERS_WRITE, SERVICES, default_directory_of, is_in_use, is_named_after_a_file},
+    directory::{default_directory_of, is_in_use, is_named_after_a_file},
+    services_file::{self, Purpose},
 };
 use crate::{
     config::{Config, Running, RunningService, ServiceSources},
-    io::atomic_file::atomic_write,
     platform,
 };
-
-/// How much of the file is read: the options of 256 services, at the size limit of a config file each.
-const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// What the daemon with one config file has last run.
 #[derive(Debug)]
@@ -47,14 +29,6 @@ pub(crate) struct SavedServices<'a> {
     purpose: Purpose,
     /// A journal can be large, so it's only read if it's needed.
     nodes: OnceCell<Vec<SavedNode>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
-    /// This process is the daemon, and will run the options.
-    Run,
-    /// It only parses them. So the daemon's user may be another, which is then the one that owns the directory.
-    Check,
 }
 
 impl<'a> SavedServices<'a> {
@@ -82,11 +56,7 @@ impl<'a> SavedServices<'a> {
     /// Finds the options that this daemon saved last, which may have been in another directory.
     fn sources(&self, config: &Config, lineage: &Lineage<'_>) -> Option<ServiceSources> {
         let read = |directory: &Path| {
-            let text = read_trusted(directory, self.purpose)
-                .inspect_err(|error| warn_unread(directory, error))
-                .ok()?;
-            let sources = serde_json::from_slice::<ServiceSources>(&text).ok()?;
-            (sources.cluster == config.cluster).then_some(sources)
+            services_file::read(directory, self.purpose).filter(|it| it.cluster == config.cluster)
         };
         let newer =
             Vec::from_iter(lineage.newer_directories().into_iter().filter_map(|it| Some((read(&it)?, it))));
@@ -133,39 +103,5 @@ impl Running for SavedServices<'_> {
         });
         let saved = nodes.iter().find(|saved| saved.member.name == *name)?;
         saved.is_same_boot.then(|| Arc::clone(&saved.member))
-    }
-}
-
-/// Writes the file, unless it's up to date. A daemon that has never run a service doesn't get one. This blocks.
-pub(super) fn write(directory: &Path, sources: &ServiceSources) -> io::Result<()> {
-    let text = serde_json::to_vec(sources)?;
-    match read_trusted(directory, Purpose::Run) {
-        Ok(saved) if saved == text => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound && sources.services.is_empty() => Ok(()),
-        _ => atomic_write(&text, &directory.join(SERVICES), FILE_MODE),
-    }
-}
-
-fn read_trusted(directory: &Path, purpose: Purpose) -> io::Result<Vec<u8>> {
-    // Opening a named pipe would hang.
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(directory.join(SERVICES), flags, Mode::empty())?);
-    let user = match purpose {
-        Purpose::Run => geteuid().as_raw(),
-        Purpose::Check => directory.metadata()?.uid(),
-    };
-    let metadata = file.metadata()?;
-    if !metadata.is_file() || metadata.uid() != user || metadata.mode() & OTHERS_WRITE != 0 {
-        return Err(io::Error::other("it isn't a regular file that only the daemon's user can change"));
-    }
-
-    let mut text = Vec::new();
-    file.take(FILE_BYTES_MAX).read_to_end(&mut text)?;
-    Ok(text)
-}
-
-fn warn_unread(directory: &Path, error: &io::Error) {
-    if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
-        warn!(file = %directory.join(SERVICES).display(), err = %error, "ignoring the services' saved options");
     }
 }

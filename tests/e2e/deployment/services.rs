@@ -1,8 +1,8 @@
 //! One daemon runs a machine's services, which come from tables and from the files next to its config.
 
 use std::{
-    fs::{self, DirBuilder},
-    os::unix::fs::DirBuilderExt as _,
+    fs::{self, DirBuilder, Permissions},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -26,17 +26,21 @@ const SECOND_FILE: &str = "interface = 'lo'\nservice = 'web'\nport = 8081\nports
 
 /// Starts a daemon that is its own seed, and keeps its state in `home`.
 fn start(home: &TempDir, tables: &str) -> Host {
+    Host::start(launch(home, tables))
+}
+
+fn launch(home: &TempDir, tables: &str) -> Launch {
     let port = free_port();
     let common = format!(
         "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1:{port}']\n\
          failure_detector.port = {port}\n"
     );
-    Host::start(Launch {
+    Launch {
         config: common + tables,
         plugins: home.path().to_owned(),
         env: vec![("XDG_STATE_HOME".to_owned(), home.path().display().to_string())],
         ..Launch::default()
-    })
+    }
 }
 
 fn drop_in_directory(host: &Host) -> PathBuf {
@@ -118,6 +122,142 @@ fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
     assert!(run(&host, "status", 1).contains("typo.toml"));
     host.wait_up(&["api@127.0.0.1", DAEMON, SECOND, WEB]);
     assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+}
+
+#[test]
+fn a_bad_file_keeps_its_service_and_its_alarm_through_a_restart_unless_others_can_change_the_saved_options() {
+    let home = private_directory();
+    let mut host = start_two(&home, "");
+    save(&host, "web-2.toml", "prot = 8081");
+    run(&host, "reload", 1);
+    host.terminate();
+    host.restart_with_state();
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+    assert!(run(&host, "status", 1).contains("web-2.toml:1"));
+    assert!(!host.client().get("/metrics").unwrap().body().contains("cluster_service_errors 0"));
+
+    host.terminate();
+    let file = saved_options(&home);
+    assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+    fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
+    host.restart_with_state();
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn as_root_saved_options_of_another_user_are_ignored() {
+    let home = private_directory();
+    let mut host = start_two(&home, "");
+    host.terminate();
+    save(&host, "web-2.toml", "prot = 8081");
+    std::os::unix::fs::chown(saved_options(&home), Some(65_534), None).unwrap();
+
+    host.restart_with_state();
+    assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080"]);
+}
+
+fn saved_options(home: &TempDir) -> PathBuf {
+    state_files(home).into_iter().find(|file| file.ends_with("services.json")).unwrap()
+}
+
+fn state_files(home: &TempDir) -> Vec<PathBuf> {
+    let list =
+        |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().map(|it| it.unwrap().path());
+    let entries = list(home.path().join("cluster-host"));
+    entries.flat_map(|entry| list(entry.clone()).chain([entry])).filter(|path| path.is_file()).collect()
+}
+
+#[test]
+fn no_value_of_a_variable_or_of_a_secrets_file_reaches_the_state_directory() {
+    let (home, closed_port) = (private_directory(), free_port());
+    let token = home.path().join("token");
+    write_file(&token, "hunter2-in-a-file");
+    let checks = [
+        format!(
+            "{{ http = 'http://127.0.0.1:{closed_port}/?key=${{KEY}}', headers.x-token.file = {token:?} }}"
+        ),
+        format!("{{ http = 'http://127.0.0.1:{closed_port}/', headers.x-token = 'key ${{KEY}}' }}"),
+        "{ exec = ['false', '${KEY}'] }".to_owned(),
+        "{ exec = ['sh', '-c', 'echo \"wrong password $0\" >&2; exit 1', '${KEY}'] }".to_owned(),
+    ];
+    let tables = checks.iter().enumerate().map(|(index, check)| {
+        format!("services.s{index} = {{ interface = 'lo', port = 808{index}, check = {check} }}\n")
+    });
+    let mut launch = launch(&home, &String::from_iter(tables));
+    launch.env.push(("KEY".to_owned(), "hunter2-in-a-variable".to_owned()));
+    let host = Host::start(launch);
+    host.wait("all checks to fail", |view| {
+        view.members.values().filter(|it| it["reason_code"] == "check_failed").count() == checks.len()
+    });
+    host.terminate();
+
+    assert!(fs::read_to_string(saved_options(&home)).unwrap().contains("${KEY}"));
+    for file in state_files(&home) {
+        let text = fs::read_to_string(&file).unwrap();
+        assert!(!text.contains("hunter2"), "{}: {text}", file.display());
+    }
+}
+
+#[test]
+fn a_service_that_does_not_fit_beside_its_runtime_attributes_only_holds_back_itself() {
+    let home = private_directory();
+    let mut host = start_two(&home, "");
+    let long = "x".repeat(400);
+    run(&host, &format!("attributes --instance web-2 note={long}"), 0);
+    save(
+        &host,
+        "web-2.toml",
+        &format!("{}attributes.routes = '{long}'", SECOND_FILE.replace("8081", "8082")),
+    );
+    save(&host, "api.toml", "interface = 'lo'\nport = 8090");
+    assert!(run(&host, "reload", 1).contains("attributes --instance web-2 --remove note"));
+
+    for _ in ["the reload", "the restart"] {
+        assert_eq!(endpoints(&host, "api"), ["127.0.0.1:8090"]);
+        assert_eq!(endpoints(&host, "web"), ["127.0.0.1:8080", "127.0.0.1:8081"]);
+        assert_eq!(member(&host, SECOND)["attributes"]["note"], *long);
+        host.terminate();
+        host.restart_with_state();
+    }
+}
+
+#[test]
+fn a_reload_is_refused_if_the_node_table_would_take_a_running_services_port() {
+    let home = private_directory();
+    let host = start(
+        &home,
+        &format!("node = {{ name = 'own@127.0.0.1', service = 'api', port = 8080 }}\n{WEB_TABLE}"),
+    );
+    host.wait_up(&["own@127.0.0.1", WEB]);
+    let config = fs::read_to_string(host.config_file()).unwrap();
+    write_file(&host.config_file(), &config.replace("service = 'api'", "service = 'WEB'"));
+
+    assert!(run(&host, "reload", 2).contains("own@127.0.0.1 has the same port"));
+    host.wait_up(&["own@127.0.0.1", WEB]);
+}
+
+#[test]
+fn a_drain_only_goes_to_a_node_with_the_same_name_and_stays_ended_in_an_earlier_directory() {
+    let home = private_directory();
+    let worker = |name: &str| format!("node = {{ name = '{name}@127.0.0.1', service = 'worker' }}\n");
+    let state_after = |config: &str, command: &str, name: &str| {
+        let host = start(&home, config);
+        let state = member(&host, name)["state"].take();
+        run(&host, command, 0);
+        host.terminate();
+        state
+    };
+
+    // Two daemons of one user have the same service, and no ports.
+    assert_eq!(state_after(&worker("one"), "drain", "one@127.0.0.1"), "up");
+    assert_eq!(state_after(&worker("two"), "members", "two@127.0.0.1"), "up");
+
+    // A service is drained in one directory, and returns to it after the drain was cancelled in another.
+    let [first, second] = ["three", "four"].map(|name| worker(name) + WEB_TABLE);
+    assert_eq!(state_after(&first, "drain --instance web", WEB), "up");
+    assert_eq!(state_after(&second, "drain --instance web --cancel", WEB), "leaving");
+    assert_eq!(state_after(&first, "members", WEB), "up");
 }
 
 #[test]

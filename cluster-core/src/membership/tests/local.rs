@@ -171,3 +171,16 @@ fn a_terminating_local_node_is_leaving_until_it_has_left() {
         assert!(cluster.membership.is_terminating());
     }
 }
+
+#[test]
+fn an_application_on_a_held_machine_still_joins_its_cluster() {
+    let mut cluster = Scenario::with(Connect::Beam, "a b");
+    cluster.set_local("me!");
+    let mut local = cluster.membership.anchor_entry().unwrap().clone();
+    local.keeps_dialing = true;
+    cluster.membership.set_locals([local], cluster.now());
+
+    cluster.list("a b me");
+    assert!(cluster.is_connected("a") && cluster.is_connected("b"));
+    assert_eq!(cluster.local_state(), "leaving");
+}

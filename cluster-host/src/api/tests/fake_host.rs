@@ -9,8 +9,9 @@ use std::{
 use cluster_client::{DiscoveryErrors, Forgotten, Hook, HookFailure, Preview, Topology};
 use cluster_core::{
     Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, Epoch, Event, EventKind, EventLog,
-    Explanation, Health, LogOptions, Member, MemberState, MemberTopology, MissingCause, MissingNode, Node,
-    NodeName, NodeUpdate, ReportDetails, Snapshot, TopologyStatus, UpdatedNode,
+    Explanation, Health, LocalKey, LocalKind, LocalStatus, LogOptions, Member, MemberState, MemberTopology,
+    MissingCause, MissingNode, Node, NodeName, NodeUpdate, Overrides, ReportDetails, Snapshot,
+    TopologyStatus, UpdatedNode,
 };
 use cluster_loader::PluginRegistry;
 use cluster_sdk::ExportKind;
@@ -110,7 +111,12 @@ pub(crate) fn reported_member(
 
 pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>) -> Snapshot {
     let members = members.into_iter().map(Arc::new);
-    Snapshot::builder().revision(revision).members(members.collect()).build()
+    let mut snapshot = Snapshot::builder().revision(revision).members(members.collect()).build();
+    let status =
+        LocalStatus { key: LocalKey::ANCHOR, kind: LocalKind::Application, overrides: Overrides::default() };
+    snapshot.local_statuses =
+        Arc::new(snapshot.local().map(|local| (local.name.clone(), status)).into_iter().collect());
+    snapshot
 }
 
 pub(crate) fn event(revision: u64, kind: EventKind, member: Option<Member>) -> Event {
@@ -286,11 +292,7 @@ impl Backend for FakeHost {
         vec![hook()]
     }
 
-    fn update_node(
-        &self,
-        _: cluster_core::LocalKey,
-        _: NodeUpdate,
-    ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
+    fn update_node(&self, _: LocalKey, _: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
         Box::pin(async { Err(UpdateError::NoNode) })
     }
 

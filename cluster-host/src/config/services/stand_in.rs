@@ -15,16 +15,13 @@ pub(super) fn add(
     loaded: &mut LoadedConfig,
     derived: &BTreeMap<String, DerivedAddress>,
     hints: &AddressHints,
+    machine: &[InterfaceAddress],
 ) {
-    if loaded.config.services.is_empty() {
-        return;
-    }
-    let machine = InterfaceAddress::all();
     let hints = hints.for_stand_in();
 
     // At boot, the containers' bridge may not exist yet, which makes their addresses look like NAT's.
     let had_containers = hints.has_saved_choice();
-    let is_container = |service: &NodeConfig| match ip_of(service).map(|ip| Locality::of(ip, &machine)) {
+    let is_container = |service: &NodeConfig| match ip_of(service).map(|ip| Locality::of(ip, machine)) {
         Some(Locality::Neighbor) => true,
         Some(Locality::Foreign) => had_containers,
         Some(Locality::Own) | None => false,
@@ -37,7 +34,7 @@ pub(super) fn add(
 
     // Nothing answers for us at a container's address, and that address changes with each container.
     if is_container(service)
-        && let Ok(own) = hints.choose(&machine, None)
+        && let Ok(own) = hints.choose(machine, None)
     {
         let host = own.address.address.addr().to_string();
         loaded.config.daemon_node = NodeConfig::stand_in(&host, vec![host.clone()], None);
@@ -59,4 +56,44 @@ fn ip_of(service: &NodeConfig) -> Option<IpAddr> {
     let host =
         service.addresses.first().map_or_else(|| service.name.host(), |address| host_and_port(address).0);
     host.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::config::Config;
+
+    /// Starts a daemon with one service at `host`, and returns its stand-in's name.
+    fn start(state: &Path, host: &str, interfaces: &[(&str, &str)]) -> String {
+        let text = format!(
+            "secret = 'the secret of the tests'\nservices.web = {{ addresses = ['{host}'], port = 80 }}"
+        );
+        let mut loaded = Config::parse("cluster.toml".as_ref(), &text, &|_| None).unwrap();
+        let hints = AddressHints::new(&json!({ "state": { "directory": state } }), loaded.file(), &|_| None);
+        let machine = Vec::from_iter(interfaces.iter().map(|(name, address)| InterfaceAddress {
+            interface: (*name).to_owned(),
+            address: address.parse().unwrap(),
+        }));
+
+        add(&mut loaded, &BTreeMap::new(), &hints, &machine);
+        DerivedAddress::save_all(loaded.derived_address.as_slice());
+        loaded.config.daemon_node.unwrap().name.to_string()
+    }
+
+    #[test]
+    fn the_stand_in_takes_a_public_address_behind_nat_but_never_that_of_a_container() {
+        let state = tempfile::tempdir().unwrap();
+        let interfaces = [("eth0", "10.0.0.2/24"), ("docker0", "172.17.0.1/16")];
+        assert_eq!(start(state.path(), "192.0.2.7", &interfaces), "cluster-host@192.0.2.7");
+        assert_eq!(start(state.path(), "172.17.0.2", &interfaces), "cluster-host@10.0.0.2");
+        assert_eq!(
+            start(state.path(), "172.17.0.3", &interfaces[..1]),
+            "cluster-host@10.0.0.2",
+            "before Docker"
+        );
+    }
 }
