@@ -11,7 +11,7 @@ use crate::{
     clock,
     controller::{Controller, Earlier, NodeStart, OpenPort, SavedNode, Start, Stop},
     desired::{DesiredState, Sources},
-    driver::{DetectorIo, Doorbell, Driver, Sockets, StoredHolds},
+    driver::{DetectorIo, Doorbell, Driver, Signals, Sockets, StoredHolds},
     error::StartError,
     holds::HoldStore,
     machine_hold::MachineHold,
@@ -190,15 +190,8 @@ impl EngineBuilder {
             ready,
             change_turn: Arc::default(),
         };
-        let driver = Driver::new(
-            controller,
-            events,
-            doorbell,
-            alarm,
-            handle.ready.subscribe(),
-            detector,
-            stored_holds,
-        );
+        let signals = Signals { doorbell, alarm, ready: handle.ready.subscribe() };
+        let driver = Driver::new(controller, events, signals, detector, stored_holds);
         if let Some(hold) = machine_hold {
             tokio::spawn(hold.follow(handle.clone()).in_current_span());
         }

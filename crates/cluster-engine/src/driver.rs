@@ -68,6 +68,13 @@ pub(crate) struct Driver {
     has_stopped: bool,
 }
 
+/// What wakes every driver, apart from commands.
+pub(crate) struct Signals {
+    pub(crate) doorbell: Arc<Doorbell>,
+    pub(crate) alarm: Alarm,
+    pub(crate) ready: watch::Receiver<bool>,
+}
+
 /// Lets plugins wake the driver from their own threads.
 #[derive(Debug, Default)]
 pub(crate) struct Doorbell(Notify);
@@ -89,9 +96,7 @@ impl Driver {
     pub(crate) fn new(
         controller: Controller,
         events: EventWriter,
-        doorbell: Arc<Doorbell>,
-        alarm: Alarm,
-        ready: watch::Receiver<bool>,
+        Signals { doorbell, alarm, ready }: Signals,
         detector: Option<DetectorIo>,
         holds: Option<StoredHolds>,
     ) -> Self {

@@ -19,7 +19,7 @@ pub(super) struct LocalAttributes {
 pub fn room_problem<'a>(
     member: &Member,
     configured: &LocalNode,
-    roles: impl Iterator<Item = &'a String> + Clone,
+    roles: impl Iterator<Item = &'a String>,
     key: &LocalKey,
 ) -> Option<String> {
     let mut attributes = LocalAttributes::default();
@@ -48,15 +48,16 @@ impl LocalAttributes {
     pub(super) fn configure_within_limit<'a>(
         &mut self,
         configured: &LocalNode,
-        roles: impl Iterator<Item = &'a String> + Clone,
+        roles: impl Iterator<Item = &'a String>,
     ) -> Vec<String> {
         self.configure(&configured.attributes);
         if self.overrides.is_empty() {
             return Vec::new();
         }
 
+        let roles = Vec::from_iter(roles);
         let bytes = |attributes| {
-            largest_description_bytes(&configured.clone().with_attributes(attributes), roles.clone())
+            largest_description_bytes(&configured.clone().with_attributes(attributes), roles.iter().copied())
         };
         let bytes_max = DESCRIPTION_BYTES_MAX.max(bytes(self.configured.clone()));
         let mut dropped = Vec::new();
@@ -72,7 +73,7 @@ impl LocalAttributes {
     pub(super) fn room_problem<'a>(
         &self,
         configured: &LocalNode,
-        roles: impl Iterator<Item = &'a String> + Clone,
+        roles: impl Iterator<Item = &'a String>,
         key: &LocalKey,
     ) -> Option<String> {
         let dropped = self.clone().configure_within_limit(configured, roles);

@@ -40,7 +40,7 @@ impl Roles {
         self.0.insert(role, if is_active { RoleState::Active } else { RoleState::Inactive });
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> + Clone {
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
 
