@@ -28,12 +28,14 @@ pub(super) fn add(
     };
     let rank = |(name, node): &(&String, &NodeConfig)| {
         let is_derived = derived.contains_key(*name);
-        (!is_derived, is_container(node), node.interface.is_some(), node.loopback_address().is_some())
+        (!is_derived, node.interface.is_some(), node.loopback_address().is_some(), is_container(node))
     };
     let Some((name, service)) = loaded.config.services.iter().min_by_key(rank) else { return };
 
-    // Nothing answers for us at a container's address, and that address changes with each container.
-    if is_container(service)
+    // Nothing answers for us at a container's address, and that address changes with each container. A new service beside
+    // the containers must not rename the stand-in, or the other machines would lose them all in the next restart.
+    let has_containers = loaded.config.services.values().any(is_container);
+    if (is_container(service) || (had_containers && has_containers))
         && let Ok(own) = hints.choose(machine, None)
     {
         let host = own.address.address.addr().to_string();
@@ -67,11 +69,13 @@ mod tests {
     use super::*;
     use crate::config::Config;
 
-    /// Starts a daemon with one service at `host`, and returns its stand-in's name.
-    fn start(state: &Path, host: &str, interfaces: &[(&str, &str)]) -> String {
-        let text = format!(
-            "secret = 'the secret of the tests'\nservices.web = {{ addresses = ['{host}'], port = 80 }}"
-        );
+    /// Starts a daemon with a service at each of the `hosts`, and returns its stand-in's name.
+    fn start(state: &Path, hosts: &[&str], interfaces: &[(&str, &str)]) -> String {
+        let tables = hosts
+            .iter()
+            .enumerate()
+            .map(|(index, host)| format!("services.s{index} = {{ addresses = ['{host}'], port = 80 }}"));
+        let text = format!("secret = 'the secret of the tests'\n{}", Vec::from_iter(tables).join("\n"));
         let mut loaded = Config::parse("cluster.toml".as_ref(), &text, &|_| None).unwrap();
         let hints = AddressHints::new(&json!({ "state": { "directory": state } }), loaded.file(), &|_| None);
         let machine = Vec::from_iter(interfaces.iter().map(|(name, address)| InterfaceAddress {
@@ -88,12 +92,21 @@ mod tests {
     fn the_stand_in_takes_a_public_address_behind_nat_but_never_that_of_a_container() {
         let state = tempfile::tempdir().unwrap();
         let interfaces = [("eth0", "10.0.0.2/24"), ("docker0", "172.17.0.1/16")];
-        assert_eq!(start(state.path(), "192.0.2.7", &interfaces), "cluster-host@192.0.2.7");
-        assert_eq!(start(state.path(), "172.17.0.2", &interfaces), "cluster-host@10.0.0.2");
+        assert_eq!(start(state.path(), &["192.0.2.7"], &interfaces), "cluster-host@192.0.2.7");
+        assert_eq!(start(state.path(), &["172.17.0.2"], &interfaces), "cluster-host@10.0.0.2");
         assert_eq!(
-            start(state.path(), "172.17.0.3", &interfaces[..1]),
+            start(state.path(), &["172.17.0.3"], &interfaces[..1]),
             "cluster-host@10.0.0.2",
             "before Docker"
         );
+    }
+
+    #[test]
+    fn a_service_beside_the_containers_does_not_rename_the_stand_in() {
+        let state = tempfile::tempdir().unwrap();
+        let interfaces = [("lo", "127.0.0.1/8"), ("eth0", "10.0.0.2/24"), ("docker0", "172.17.0.1/16")];
+        for hosts in [&["127.0.0.1", "172.17.0.2"][..], &["172.17.0.2"], &["172.17.0.1", "172.17.0.2"]] {
+            assert_eq!(start(state.path(), hosts, &interfaces), "cluster-host@10.0.0.2", "{hosts:?}");
+        }
     }
 }
