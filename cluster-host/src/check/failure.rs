@@ -41,12 +41,13 @@ impl AttemptFailure {
     /// Returns the reason with a suggested fix, and what the other nodes are told.
     pub(super) fn explain(&self, config: &CheckConfig) -> CheckFailure {
         let message = format!("its check fails: {self}");
-        // A script may print anything, such as the password in a command that `set -x` shows.
-        let announced = match self.cause() {
-            Some(CommandError { program, cause: CommandFailure::Failed { status, .. }, .. }) => {
-                format!("its check fails: {program:?} failed with {status}")
+        // A script may print anything, such as the password in a command that `set -x` shows. Its path may have a variable's value.
+        let announced = match self.cause::<CommandError>().map(|error| &error.cause) {
+            Some(CommandFailure::Failed { status, .. }) => {
+                format!("its check fails: the command failed with {status}")
             }
-            _ => message.clone(),
+            Some(cause) => format!("its check fails: the command {cause}"),
+            None => message.clone(),
         };
         CheckFailure {
             reason: ReasonCode::CheckFailed.because(message).with_help(self.help(config)),

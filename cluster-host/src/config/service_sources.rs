@@ -1,6 +1,6 @@
 //! The options that the services run with, in the form that is safe to save.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,13 @@ pub(crate) struct ServiceSources {
     /// The config file's absolute path.
     pub(crate) config_file: String,
     pub(crate) services: BTreeMap<String, ServiceSource>,
+}
+
+impl ServiceSources {
+    /// Whether they are from a config file with this one's name, in any directory.
+    pub(crate) fn has_file_name_of(&self, config_file: &Path) -> bool {
+        Path::new(&self.config_file).file_name() == config_file.file_name()
+    }
 }
 
 /// A service's options as they were written.

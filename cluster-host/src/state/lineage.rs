@@ -15,9 +15,11 @@ use libcluster_engine::{DesiredState, SavedNode};
 
 use super::{
     JournalContent, StoreKey,
-    directory::{JOURNAL, SERVICES, default_directories},
+    directory::{JOURNAL, SERVICES, default_directories, default_directory, watcher_name},
     migration::former_nodes,
+    services_file::{self, Purpose},
 };
+use crate::config::DAEMON_SERVICE;
 
 /// How many other journals are read. Each release directory leaves one behind, and only the latest ones can matter.
 const JOURNALS_MAX: usize = 16;
@@ -29,6 +31,7 @@ pub(crate) struct Lineage<'a> {
     pub(crate) own: &'a Path,
     /// The directory that has the default state directories.
     pub(crate) home: Option<&'a Path>,
+    pub(crate) config_file: Option<&'a Path>,
     pub(crate) key: &'a StoreKey,
 }
 
@@ -55,14 +58,31 @@ impl Lineage<'_> {
         own: &JournalContent,
         is_wanted: impl Fn(&NodeName) -> bool,
     ) -> Vec<SavedNode> {
-        let key = self.any_node();
-        let journals =
-            self.newer_directories().into_iter().filter_map(|it| JournalContent::of_other_daemon(&it, &key));
-        let mut generations =
-            Vec::from_iter(journals.map(|it| SavedNode::all(&it.snapshot, it.is_same_boot)));
-        generations.retain(|nodes| nodes.iter().any(|node| is_wanted(&node.member.name)));
-        generations.push(SavedNode::all(&own.snapshot, own.is_same_boot));
+        let own = Generation::of(own);
+        let newer = self.newer_directories().into_iter().filter_map(|it| self.generation(&it, &own));
+        let mut generations = Vec::from_iter(newer.filter(|it| it.names.iter().any(&is_wanted)));
+        generations.push(own);
         latest(generations)
+    }
+
+    /// Reads the journal in another directory.
+    fn generation(&self, directory: &Path, own: &Generation) -> Option<Generation> {
+        let mut generation = Generation::of(&JournalContent::of_other_daemon(directory, &self.any_node())?);
+
+        let without_node = |(home, file)| default_directory(home, &self.key.cluster, &watcher_name(file));
+        if self.home.zip(self.config_file).map(without_node).is_some_and(|it| it == directory) {
+            // This daemon has run without `[node]` since, and maybe without any node.
+            generation.names.extend(own.names.iter().cloned());
+        } else if !self.has_same_file_name(directory) {
+            // All of a machine's stand-ins have one name, so that alone doesn't tell a second daemon from this one.
+            generation.names.retain(|name| name.basename() != DAEMON_SERVICE);
+        }
+        Some(generation)
+    }
+
+    fn has_same_file_name(&self, directory: &Path) -> bool {
+        let saved = services_file::read(directory, Purpose::Check);
+        saved.zip(self.config_file).is_some_and(|(saved, file)| saved.has_file_name_of(file))
     }
 
     /// Returns the directories whose journals were written after the daemon's own, the newest first.
@@ -80,19 +100,36 @@ impl Lineage<'_> {
     }
 }
 
+/// The local nodes in one journal.
+#[derive(Debug)]
+struct Generation {
+    nodes: Vec<SavedNode>,
+    /// The names by which its daemon is recognized.
+    names: BTreeSet<NodeName>,
+}
+
+impl Generation {
+    fn of(journal: &JournalContent) -> Self {
+        Self::new(SavedNode::all(&journal.snapshot, journal.is_same_boot))
+    }
+
+    fn new(nodes: Vec<SavedNode>) -> Self {
+        Self { names: nodes.iter().map(|node| node.member.name.clone()).collect(), nodes }
+    }
+}
+
 /// Merges the nodes of several journals, which begin with the newest.
 ///
-/// Two journals that share a node are from the same daemon. So a node that only the older one has was removed, which has ended
+/// Two journals that share a name are from the same daemon. So a node that only the older one has was removed, which has ended
 /// its drain.
-fn latest(generations: Vec<Vec<SavedNode>>) -> Vec<SavedNode> {
+fn latest(generations: Vec<Generation>) -> Vec<SavedNode> {
     let mut seen = BTreeSet::new();
     let mut latest = Vec::new();
-    for nodes in generations {
-        let is_superseded = nodes.iter().any(|node| seen.contains(&node.member.name));
-        seen.extend(nodes.iter().map(|node| node.member.name.clone()));
-        if !is_superseded {
+    for Generation { nodes, names } in generations {
+        if seen.is_disjoint(&names) {
             latest.extend(nodes);
         }
+        seen.extend(names);
     }
     latest
 }
@@ -126,9 +163,8 @@ mod tests {
     #[test]
     fn a_node_that_its_daemon_has_since_run_without_does_not_continue() {
         let journal = |names: &[&str]| {
-            Vec::from_iter(
-                names.iter().map(|name| SavedNode { member: Arc::new(member(name)), is_same_boot: true }),
-            )
+            let node = |name: &&str| SavedNode { member: Arc::new(member(name)), is_same_boot: true };
+            Generation::new(names.iter().map(node).collect())
         };
         let newest_first =
             vec![journal(&["own@h", "v2@h"]), journal(&["second@h"]), journal(&["own@h", "v1@h"])];

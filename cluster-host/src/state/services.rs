@@ -50,7 +50,12 @@ impl<'a> SavedServices<'a> {
         let default = || Some(default_directory_of(self.home.as_ref()?, config, self.config_file));
         let own = config.state.directory.clone().or_else(default)?;
         let key = StoreKey { cluster: config.cluster.clone(), node: None, boot_id: platform::boot_id().ok() };
-        query(Lineage { own: &own, home: self.home.as_deref(), key: &key })
+        query(Lineage {
+            own: &own,
+            home: self.home.as_deref(),
+            config_file: Some(self.config_file),
+            key: &key,
+        })
     }
 
     /// Finds the options that this daemon saved last, which may have been in another directory.
@@ -69,7 +74,7 @@ impl<'a> SavedServices<'a> {
         let has_moved = |(sources, directory): &&(ServiceSources, PathBuf)| {
             config.node.is_none()
                 && is_named_after_a_file(directory, &config.cluster)
-                && Path::new(&sources.config_file).file_name() == path.file_name()
+                && sources.has_file_name_of(&path)
                 && !is_in_use(directory)
         };
         let of_same_file = newer.iter().find(has_same_file).map(|(sources, _)| sources.clone());

@@ -39,6 +39,7 @@ fn start(lab: &Lab, machine: usize, lines: &str, discovery: &str) -> Host {
     );
     let env = vec![("PORT".to_owned(), "8080".to_owned())];
     Host::start(Launch {
+        config_name: None,
         config,
         plugins: lab.plugins().into(),
         starter: lab.starter(machine),

@@ -38,7 +38,7 @@ prints 'ok: 1 topology, services: api, exporter' cluster-host check --config clu
 # `check` validates each table.
 refused() { sed "$1" cluster.toml > bad.toml; prints "$2" cluster-host check --config bad.toml; exits 1 cluster-host check --config bad.toml; }
 refused 's/9100/"x"/' 'bad.toml:8: services.exporter.port: '
-refused 's/9100/8080, service = "web"/' 'services.exporter.port: web@127.0.0.1 has the same port'
+refused 's/9100/8080, service = "web"/' 'services.exporter.port: \[node\] has the same port'
 refused 's/services.api/services.web/' 'instance web already selects'
 
 # The address for DNS comes late.

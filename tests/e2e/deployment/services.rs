@@ -179,6 +179,7 @@ fn no_value_of_a_variable_or_of_a_secrets_file_reaches_the_state_directory() {
         ),
         format!("{{ http = 'http://127.0.0.1:{closed_port}/', headers.x-token = 'key ${{KEY}}' }}"),
         "{ exec = ['false', '${KEY}'] }".to_owned(),
+        "{ exec = ['/opt/${KEY}/check'] }".to_owned(),
         "{ exec = ['sh', '-c', 'echo \"wrong password $0\" >&2; exit 1', '${KEY}'] }".to_owned(),
     ];
     let tables = checks.iter().enumerate().map(|(index, check)| {
@@ -233,7 +234,7 @@ fn a_reload_is_refused_if_the_node_table_would_take_a_running_services_port() {
     let config = fs::read_to_string(host.config_file()).unwrap();
     write_file(&host.config_file(), &config.replace("service = 'api'", "service = 'WEB'"));
 
-    assert!(run(&host, "reload", 2).contains("own@127.0.0.1 has the same port"));
+    assert!(run(&host, "reload", 2).contains("[node] has the same port"));
     host.wait_up(&["own@127.0.0.1", WEB]);
 }
 
@@ -258,6 +259,41 @@ fn a_drain_only_goes_to_a_node_with_the_same_name_and_stays_ended_in_an_earlier_
     assert_eq!(state_after(&first, "drain --instance web", WEB), "up");
     assert_eq!(state_after(&second, "drain --instance web --cancel", WEB), "leaving");
     assert_eq!(state_after(&first, "members", WEB), "up");
+}
+
+#[test]
+fn a_second_daemon_without_a_node_table_takes_neither_the_hold_nor_the_drain_of_the_first() {
+    let home = private_directory();
+    let mut first = start_two(&home, "");
+    run(&first, "hold --instance web", 0);
+    run(&first, "drain --instance web-2", 0);
+    first.terminate();
+
+    let table = "services.web = { name = 'other@127.0.0.1', port = 9080 }";
+    let second = Host::start(Launch { config_name: Some("second.toml"), ..launch(&home, table) });
+    assert_eq!(member(&second, "other@127.0.0.1")["state"], "up");
+    second.terminate();
+
+    first.restart_with_state();
+    assert_eq!([WEB, SECOND].map(|name| member(&first, name)["state"].take()), ["leaving", "leaving"]);
+}
+
+#[test]
+fn a_drain_does_not_return_once_the_daemon_has_run_without_any_node() {
+    let home = private_directory();
+    let node = "node = { service = 'web', port = 8080, interface = 'lo' }";
+    let mut host = start(&home, node);
+    host.wait_up(&[WEB]);
+    run(&host, "drain", 0);
+
+    let config = fs::read_to_string(host.config_file()).unwrap();
+    for config in [config.replace(node, ""), config] {
+        host.terminate();
+        write_file(&host.config_file(), &config);
+        host.restart_with_state();
+        host.members();
+    }
+    assert_eq!(member(&host, WEB)["state"], "up");
 }
 
 #[test]

@@ -29,6 +29,8 @@ use super::{
 pub(crate) struct Launch {
     /// Content of the configuration file.
     pub(crate) config: String,
+    /// Name of that file, instead of `host.toml`.
+    pub(crate) config_name: Option<&'static str>,
     /// Plugin directory.
     pub(crate) plugins: PathBuf,
     /// Address of the API, instead of the Unix socket. With another address, the test receives no events.
@@ -37,6 +39,12 @@ pub(crate) struct Launch {
     pub(crate) starter: Vec<String>,
     /// Additional environment variables.
     pub(crate) env: Vec<(String, String)>,
+}
+
+impl Launch {
+    fn config_file(&self, directory: &Path) -> PathBuf {
+        directory.join(self.config_name.unwrap_or("host.toml"))
+    }
 }
 
 /// A running `cluster-host`. It ends when this value is dropped or the thread of the test ends.
@@ -126,7 +134,7 @@ impl Host {
     /// Starts a daemon, and does not wait until it is ready. The methods that use its API do.
     pub(crate) fn start(launch: Launch) -> Self {
         let scratch = private_directory();
-        fs::write(scratch.path().join("host.toml"), &launch.config).unwrap();
+        fs::write(launch.config_file(scratch.path()), &launch.config).unwrap();
         let process = spawn(&launch, scratch.path());
         let follower = Follower::start(scratch.path().join("api.sock"));
         Self { launch, process, follower, scratch }
@@ -196,7 +204,7 @@ impl Host {
     }
 
     pub(crate) fn config_file(&self) -> PathBuf {
-        self.scratch.path().join("host.toml")
+        self.launch.config_file(self.scratch.path())
     }
 
     /// Waits for a log line that contains `part`. The daemon logs on its own thread, so a line can appear after the
@@ -432,7 +440,7 @@ fn spawn(launch: &Launch, scratch: &Path) -> Process {
     command.args(program);
     command
         .args(["run", "--config"])
-        .arg(scratch.join("host.toml"))
+        .arg(launch.config_file(scratch))
         .arg("--plugins")
         .arg(&launch.plugins)
         .arg("--listen")

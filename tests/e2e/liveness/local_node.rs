@@ -141,9 +141,12 @@ fn the_output_of_a_check_reaches_neither_other_members_nor_hooks() {
 
     fs::write(&broken, "").unwrap();
     other.wait("the failure", |view| view.state(B) == Some("down"));
-    let announced = r#"its check fails: "sh" failed with exit status: 3"#;
+    let announced = "its check fails: the command failed with exit status: 3";
     assert_eq!(other.view().members[B]["reason"], announced);
-    assert_eq!(own.view().members[B]["reason"], format!("{announced}: hunter2"));
+    assert_eq!(
+        own.view().members[B]["reason"],
+        r#"its check fails: "sh" failed with exit status: 3: hunter2"#
+    );
 
     assert!(own.cli("drain").status.success());
     fs::remove_file(&broken).unwrap();

@@ -30,6 +30,7 @@ impl Site<'_> {
         let url = format!("host={socket} port={} user=postgres", self.server.port);
         let (plugins, starter) = (self.plugins.path().to_owned(), self.lab.starter(machine));
         Host::start(Launch {
+            config_name: None,
             config,
             plugins,
             starter,

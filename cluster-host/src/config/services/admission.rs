@@ -14,6 +14,8 @@ use crate::config::NodeConfig;
 /// A service that asks for a place.
 #[derive(Debug)]
 pub(super) struct Applicant<'a> {
+    /// The name of its table or file.
+    pub(super) name: &'a str,
     pub(super) seniority: Seniority,
     /// Its current options, unless they have errors.
     pub(super) wanted: Option<&'a NodeConfig>,
@@ -53,10 +55,10 @@ enum Claim {
     Endpoint { service: String, host: String, port: u16 },
 }
 
-/// The claims that have been granted, each with its node.
+/// The claims that have been granted, each with its service's name, or `None` for `[node]`.
 #[derive(Debug, Default)]
 struct Granted<'a> {
-    claims: BTreeMap<Claim, &'a NodeName>,
+    claims: BTreeMap<Claim, Option<&'a str>>,
     services: usize,
 }
 
@@ -74,7 +76,7 @@ pub(super) fn admit(own: Option<&NodeConfig>, applicants: &[Applicant<'_>]) -> V
 fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission)]) -> bool {
     let mut granted = Granted::default();
     if let Some(own) = own {
-        granted.add(own);
+        granted.add(None, own);
     }
 
     let mut queue = Vec::from_iter(entries);
@@ -86,7 +88,7 @@ fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission
         if let Some(wanted) = applicant.wanted
             && admission.clash.is_none()
         {
-            match granted.admit(wanted) {
+            match granted.admit(applicant.name, wanted) {
                 Ok(()) => admission.options = Some(Options::Wanted),
                 Err(clash) => admission.clash = Some(clash),
             }
@@ -99,7 +101,7 @@ fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission
         }
 
         if let Some(last_good) = applicant.last_good {
-            match granted.admit(last_good) {
+            match granted.admit(applicant.name, last_good) {
                 Ok(()) => admission.options = Some(Options::LastGood),
                 Err(clash) => admission.clash = Some(clash),
             }
@@ -118,27 +120,26 @@ impl Applicant<'_> {
 }
 
 impl<'a> Granted<'a> {
-    fn add(&mut self, node: &'a NodeConfig) {
-        self.claims.extend(claims(node).into_iter().map(|claim| (claim, &node.name)));
+    fn add(&mut self, name: Option<&'a str>, node: &NodeConfig) {
+        self.claims.extend(claims(node).into_iter().map(|claim| (claim, name)));
     }
 
     /// Grants all of a service's claims, or returns why it can't run next to the earlier nodes.
-    fn admit(&mut self, service: &'a NodeConfig) -> Result<(), ConfigError> {
+    fn admit(&mut self, name: &'a str, service: &NodeConfig) -> Result<(), ConfigError> {
         if self.services >= SERVICES_MAX {
             return Err(too_many_services(""));
         }
         for claim in claims(service) {
             let Some(other) = self.claims.get(&claim) else { continue };
+            let other = other.map_or_else(|| "[node]".to_owned(), |name| format!("the service {name}"));
             let error = match claim {
-                Claim::Name(name) => {
-                    ConfigError::new("node.name", format!("another node is named {name} too"))
-                }
+                Claim::Name(name) => ConfigError::new("node.name", format!("{other} is named {name} too")),
                 Claim::Endpoint { .. } => ConfigError::new("node.port", format!("{other} has the same port")),
             };
             return Err(error.with_help("give each instance its own"));
         }
 
-        self.add(service);
+        self.add(Some(name), service);
         self.services += 1;
         Ok(())
     }
