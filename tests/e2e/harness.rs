@@ -9,6 +9,7 @@ pub(crate) mod dns;
 pub(crate) mod doctor;
 pub(crate) mod feed;
 pub(crate) mod host;
+pub(crate) mod kind;
 pub(crate) mod lab;
 pub(crate) mod lan;
 pub(crate) mod recipe;

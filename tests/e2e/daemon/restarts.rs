@@ -22,13 +22,14 @@ use crate::harness::{
     clients::metric,
     dns::ask_for,
     host::{Host, Launch, outcome, private_directory},
+    kind::Kind,
     lab::{self, Lab, ip},
 };
 
 const SECRET: &str = "'the secret of the tests'";
 const SEEDS: &str = "seeds = ['10.77.0.1']";
 const MULTICAST: &str = "strategy = 'authenticated_gossip'";
-const WEB: &str = "node = { service = 'web', port = 8080, check.tcp = '127.0.0.1:8080' }";
+const WEB: &str = "{ service = 'web', port = 8080, check.tcp = '127.0.0.1:8080' }";
 const WATCHER: &str = "dns.listen = '127.0.0.1:8600'";
 
 /// Starts a daemon whose topology finds its members in this way. The timeout is long enough for a busy machine.
@@ -73,8 +74,8 @@ fn assert_restart_is_safe(host: &Host) {
 }
 
 /// Drains a node, and waits until its daemon has saved that.
-fn drain(host: &Host, node: &str) {
-    assert!(host.cli("drain").status.success());
+fn drain(kind: Kind, host: &Host, node: &str) {
+    assert!(kind.cli(host, "drain").status.success());
     wait_state(host, node, "leaving");
 }
 
@@ -125,9 +126,9 @@ fn long_a_running_daemon_does_not_move_to_a_virtual_ip() {
     });
 }
 
-/// Holds a daemon's own service, and returns the response.
-fn hold_service(host: &Host, reason: &str) -> Value {
-    let request = Request::patch("/v1/node").body(json!({ "hold": reason }).to_string()).unwrap();
+/// Holds the node under test, and returns the response.
+fn hold_service(kind: Kind, host: &Host, reason: &str) -> Value {
+    let request = Request::patch(kind.path("/v1/node")).body(json!({ "hold": reason }).to_string()).unwrap();
     let response = host.client().send(request).unwrap();
     assert_eq!(response.status(), 200, "{response:?}");
     serde_json::from_str(response.body()).unwrap()
@@ -136,27 +137,33 @@ fn hold_service(host: &Host, reason: &str) -> Value {
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_cloned_machine_joins_as_a_new_node() {
-    lab::run(2, |lab| {
+    lab::run_each_kind(2, "web", |lab, kind| {
         let [disk, copy] = [private_directory(), private_directory()];
-        let lines = |disk: &tempfile::TempDir| format!("{WEB}\nstate.directory = {:?}", disk.path());
+        let lines = |disk: &tempfile::TempDir| {
+            format!("{} = {WEB}\nstate.directory = {:?}", kind.table(), disk.path())
+        };
         let _applications = [1, 2].map(|machine| application(lab, machine));
         let original = start(lab, 1, &lines(&disk), SEEDS);
-        original.wait_up(&[web(1)]);
-        assert!(original.cli("attributes rack=a").status.success());
-        assert_eq!(hold_service(&original, "imaging")["save_error"], Value::Null);
+        kind.wait_up(&original, &[web(1)]);
+        assert!(kind.cli(&original, "attributes rack=a").status.success());
+        assert_eq!(hold_service(kind, &original, "imaging")["save_error"], Value::Null);
 
         lab::tool("cp", &["-a", &format!("{}/.", disk.path().display()), copy.path().to_str().unwrap()], "");
         let clone = start(lab, 2, &lines(&copy), SEEDS);
         // An image that is made during a hold stays held.
         wait_state(&clone, &web(2), "leaving");
-        let cancel = Request::patch("/v1/node").body(json!({ "hold": null }).to_string()).unwrap();
+        let cancel = Request::patch(kind.path("/v1/node")).body(json!({ "hold": null }).to_string()).unwrap();
         assert_eq!(clone.client().send(cancel).unwrap().status(), 200);
 
         for host in [&original, &clone] {
             wait_state(host, &web(2), "up");
             wait_state(host, &web(1), "leaving");
             let members = host.view().members;
-            assert_eq!(members[&web(2)]["attributes"], json!({ "service": "web" }));
+            let mut expected = json!({ "service": "web" });
+            if kind != Kind::Node {
+                expected["daemon_node"] = json!("cluster-host@10.77.0.2");
+            }
+            assert_eq!(members[&web(2)]["attributes"], expected);
             assert_eq!(members[&web(1)]["reason"], "it is held for maintenance: imaging");
         }
     });
@@ -165,18 +172,18 @@ fn long_a_cloned_machine_joins_as_a_new_node() {
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
-    lab::run(3, |lab| {
+    lab::run_each_kind(3, "web", |lab, kind| {
         let mut applications = Vec::from_iter(lab.all().map(|machine| application(lab, machine)));
-        let unchecked = "node = { service = 'web', port = 8080 }";
-        let mut hosts =
-            [(1, WEB), (2, WEB), (3, unchecked)].map(|(machine, node)| start(lab, machine, node, SEEDS));
+        let unchecked = "{ service = 'web', port = 8080 }";
+        let mut hosts = [(1, WEB), (2, WEB), (3, unchecked)]
+            .map(|(machine, node)| start(lab, machine, &format!("{} = {node}", kind.table()), SEEDS));
         let nodes = [1, 2, 3].map(web);
-        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        hosts.iter().for_each(|host| kind.wait_up(host, &nodes));
 
         for upgrades_daemon in [false, true] {
             for machine in lab.all() {
                 let host = &mut hosts[machine - 1];
-                drain(host, &web(machine));
+                drain(kind, host, &web(machine));
                 if upgrades_daemon {
                     host.terminate();
                 }
@@ -186,13 +193,13 @@ fn long_a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
                     host.restart_with_state();
                 }
                 wait_state(host, &web(machine), "up");
-                hosts.iter().for_each(|host| host.wait_up(&nodes));
+                hosts.iter().for_each(|host| kind.wait_up(host, &nodes));
             }
         }
 
         // Only the last instance gets a warning.
         for (machine, host) in lab.all().zip(&hosts) {
-            let (code, _, warning) = outcome(&host.cli("drain"));
+            let (code, _, warning) = outcome(&kind.cli(host, "drain"));
             assert_eq!((code, warning.contains("no other instance of web")), (Some(0), machine == 3));
             hosts.iter().for_each(|host| wait_state(host, &web(machine), "leaving"));
         }
@@ -202,23 +209,24 @@ fn long_a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_role_moves_while_its_daemon_is_dead_or_paused_and_does_not_return() {
-    lab::run(3, |lab| {
+    lab::run_each_kind(3, "db", |lab, kind| {
         let is_primary = [true, false].map(|it| Arc::new(AtomicBool::new(it)));
         let _servers = [1, 2].map(|machine| {
             let is_primary = Arc::clone(&is_primary[machine - 1]);
             let reply = move |_: &_| Reply::new(if is_primary.load(Relaxed) { 200 } else { 503 }, "");
             lab.within(machine, || Server::at(SocketAddr::from(([0, 0, 0, 0], 8008)), reply))
         });
-        let node = "node = { service = 'db', port = 8008, roles.primary = '/primary' }";
-        let mut old = start(lab, 1, node, SEEDS);
-        let new = start(lab, 2, node, SEEDS);
+        let node =
+            format!("{} = {{ service = 'db', port = 8008, roles.primary = '/primary' }}", kind.table());
+        let mut old = start(lab, 1, &node, SEEDS);
+        let new = start(lab, 2, &node, SEEDS);
         let watcher = start(lab, 3, WATCHER, SEEDS);
-        watcher.wait_up(&["db@10.77.0.1", "db@10.77.0.2"]);
+        kind.wait_up(&watcher, &["db@10.77.0.1", "db@10.77.0.2"]);
         watcher.wait_for("the primary", || (ask(lab, 3, "primary.db") == "10.77.0.1").then_some(()));
 
         let wait_mark = |host: &Host, mark: &str, primary: &str| {
             host.members();
-            assert!(host.cli(&format!("attributes mark={mark}")).status.success());
+            assert!(kind.cli(host, &format!("attributes mark={mark}")).status.success());
             watcher.wait_for("the returned daemon", || {
                 let has_returned = watcher.view().members["db@10.77.0.1"]["attributes"]["mark"] == mark;
                 let answer = ask(lab, 3, "primary.db");
@@ -408,7 +416,7 @@ fn long_doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
         check("the state directory can't be written");
 
         // A hold is meant to outlast restarts, so the operator has to hear that this one wouldn't.
-        assert!(hold_service(&host, "disk")["save_error"].is_string());
+        assert!(hold_service(Kind::Node, &host, "disk")["save_error"].is_string());
 
         fs::remove_dir_all(disk.path().join("state")).unwrap();
         check("the state directory was deleted");

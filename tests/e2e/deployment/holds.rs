@@ -20,6 +20,7 @@ use test_support::{
 use crate::harness::{
     dns::ask,
     host::{Host, Launch, cluster_host, outcome, private_directory},
+    kind::Kind,
     lab::{self, Lab},
 };
 
@@ -75,27 +76,28 @@ fn long_a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk() {
-    lab::run(1, |lab| {
+    lab::run_each_kind(1, "web", |lab, kind| {
         const DISK: &str = "/run/disk";
         fs::create_dir(DISK).unwrap();
         lab::tool("mount", &["-t", "tmpfs", "-o", "mode=700", "tmpfs", DISK], "");
         let mut host = Host::start(Launch {
-            config: "node = { service = 'web', port = 80 }".to_owned(),
+            config: format!("{COMMON}{} = {{ service = 'web', port = 80 }}", kind.table()),
             plugins: lab.plugins().to_owned(),
             starter: lab.starter(1),
             env: vec![("STATE_DIRECTORY".to_owned(), DISK.to_owned())],
             ..Launch::default()
         });
-        host.wait_up(&["web@10.77.0.1"]);
+        kind.wait_up(&host, &["web@10.77.0.1"]);
         host.client()
-            .send(Request::patch("/v1/node").body(r#"{"hold": "disk"}"#.to_owned()).unwrap())
+            .send(Request::patch(kind.path("/v1/node")).body(r#"{"hold": "disk"}"#.to_owned()).unwrap())
             .unwrap();
         host.terminate();
 
         lab::tool("mount", &["-o", "remount,bind,ro", DISK], "");
         host.restart_with_state();
-        assert_eq!(host.members()["members"][0]["attributes"]["maintenance"], "disk");
-        assert_eq!(host.members()["members"][0]["state"], "leaving");
+        let member = host.get("/v1/members/web@10.77.0.1")["member"].take();
+        assert_eq!(member["attributes"]["maintenance"], "disk");
+        assert_eq!(member["state"], "leaving");
         host.wait_for("the warning", || {
             outcome(&host.cli("status")).1.contains("the state directory can't be written").then_some(())
         });
@@ -105,21 +107,23 @@ fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk()
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_a_hold_does_not_hide_the_drain_of_a_remote_member_with_a_loopback_address() {
-    lab::run(2, |lab| {
-        let start = |machine, node: &str| {
+    lab::run_each_kind(2, "db", |lab, kind| {
+        let start = |machine, table: &str, node: &str| {
             Host::start(Launch {
-                config: format!("{COMMON}node = {{ {node} }}"),
+                config: format!("{COMMON}{table} = {{ {node} }}"),
                 plugins: lab.plugins().to_owned(),
                 starter: lab.starter(machine),
                 ..Launch::default()
             })
         };
-        let held = start(1, "service = 'web'");
-        let remote = start(2, "service = 'db', addresses = ['10.77.0.2:5432', '127.0.0.1:5432']");
-        held.wait_up(&["db@10.77.0.2", "web@10.77.0.1"]);
+        let held_kind = if kind == Kind::Node { kind } else { Kind::Service("web") };
+        let held = start(1, &held_kind.table(), "service = 'web'");
+        let remote =
+            start(2, &kind.table(), "service = 'db', addresses = ['10.77.0.2:5432', '127.0.0.1:5432']");
+        kind.wait_up(&held, &["db@10.77.0.2", "web@10.77.0.1"]);
 
         assert!(held.cli("hold --reason disk").status.success());
-        assert!(remote.cli("drain").status.success());
+        assert!(kind.cli(&remote, "drain").status.success());
         held.wait_for("both warnings", || {
             let checks = held.get("/v1/status")["checks"].to_string();
             (checks.contains("this machine is held") && checks.contains("not up: db@10.77.0.2")).then_some(())
@@ -128,9 +132,9 @@ fn long_a_hold_does_not_hide_the_drain_of_a_remote_member_with_a_loopback_addres
 }
 
 /// Returns the config of a `db` with this name, which saves its state in `home` unless `more` says otherwise.
-fn db(name: &str, more: &str, home: &TempDir) -> Launch {
+fn db(kind: Kind, name: &str, more: &str, home: &TempDir) -> Launch {
     Launch {
-        config: format!("{more}\nnode = {{ name = '{name}', service = 'db' }}"),
+        config: kind.config(&format!("{more}\n[node]\nname = '{name}'\nservice = 'db'")),
         plugins: home.path().to_owned(),
         env: vec![("XDG_STATE_HOME".to_owned(), home.path().display().to_string())],
         ..Launch::default()
@@ -138,19 +142,21 @@ fn db(name: &str, more: &str, home: &TempDir) -> Launch {
 }
 
 /// Starts a daemon, and returns its node's hold.
-fn hold_at_start(launch: Launch) -> Value {
-    let host = Host::start(launch);
-    let hold = host.get("/v1/holds")["service"].take();
-    assert_eq!(host.members()["members"][0]["state"], if hold.is_null() { "up" } else { "leaving" });
+fn hold_at_start(kind: Kind, name: &str, more: &str, home: &TempDir) -> Value {
+    let host = Host::start(db(kind, name, more, home));
+    let hold = host.get(&kind.path("/v1/holds"))["service"].take();
+    let state = host.get(&format!("/v1/members/{name}"))["member"]["state"].take();
+    assert_eq!(state, if hold.is_null() { "up" } else { "leaving" });
     host.terminate();
     hold
 }
 
-fn set_hold(launch: Launch, reason: Option<&str>) {
-    let host = Host::start(launch);
+fn set_hold(kind: Kind, name: &str, more: &str, home: &TempDir, reason: Option<&str>) {
+    let host = Host::start(db(kind, name, more, home));
     host.members();
-    let response =
-        host.client().send(Request::patch("/v1/node").body(json!({ "hold": reason }).to_string()).unwrap());
+    let response = host
+        .client()
+        .send(Request::patch(kind.path("/v1/node")).body(json!({ "hold": reason }).to_string()).unwrap());
     let updated: Value = serde_json::from_str(response.unwrap().body()).unwrap();
     assert!(updated["member"].is_object() && updated["save_error"].is_null(), "{updated}");
     host.kill();
@@ -158,40 +164,53 @@ fn set_hold(launch: Launch, reason: Option<&str>) {
 
 #[test]
 fn a_services_hold_lasts_until_it_is_cancelled_whatever_its_name_and_journal() {
-    let home = private_directory();
-    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
-    for (name, more) in
-        [("db@10.0.0.1", ""), ("db@10.0.0.7", ""), ("new@h", ""), ("db@h", "state.enabled = false")]
-    {
-        assert_eq!(hold_at_start(db(name, more, &home)), "backup", "{name}");
-    }
-    fs::write(home.path().join("cluster-host/default-db@10.0.0.1/journal"), "damaged").unwrap();
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), "backup");
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "cluster = 'staging'", &home)), "backup");
+    Kind::each("db", |kind| {
+        let home = private_directory();
+        set_hold(kind, "db@127.0.0.1", "", &home, Some("backup"));
+        assert_eq!(hold_at_start(kind, "db@127.0.0.1", "", &home), "backup");
 
-    // The journals under the other names still show the node as held.
-    set_hold(db("new@h", "", &home), None);
-    assert_eq!(hold_at_start(db("db@10.0.0.7", "", &home)), Value::Null);
+        let directories = fs::read_dir(home.path().join("cluster-host")).unwrap();
+        for journal in directories.map(|it| it.unwrap().path().join("journal")).filter(|it| it.exists()) {
+            fs::write(journal, "damaged").unwrap();
+        }
+        for (name, more) in [
+            ("db@127.0.0.1", ""),
+            ("db@127.0.0.7", ""),
+            ("new@localhost", ""),
+            ("db@localhost", "state.enabled = false"),
+        ] {
+            assert_eq!(hold_at_start(kind, name, more, &home), "backup", "{name}");
+        }
+        assert_eq!(hold_at_start(kind, "db@127.0.0.1", "cluster = 'staging'", &home), "backup");
+
+        // The journals under the other names still show the node as held.
+        set_hold(kind, "new@localhost", "", &home, None);
+        assert_eq!(hold_at_start(kind, "db@127.0.0.7", "", &home), Value::Null);
+    });
 }
 
 #[test]
 fn a_services_hold_is_in_its_configured_state_directory() {
-    let [volume, first_home, second_home] = [(); 3].map(|()| private_directory());
-    let more = format!("state.directory = {:?}", volume.path());
-    set_hold(db("db@10.0.0.1", &more, &first_home), Some("backup"));
-    assert_eq!(hold_at_start(db("db@10.0.0.7", &more, &second_home)), "backup");
+    Kind::each("db", |kind| {
+        let [volume, first_home, second_home] = [(); 3].map(|()| private_directory());
+        let more = format!("state.directory = {:?}", volume.path());
+        set_hold(kind, "db@127.0.0.1", &more, &first_home, Some("backup"));
+        assert_eq!(hold_at_start(kind, "db@127.0.0.7", &more, &second_home), "backup");
+    });
 }
 
 #[test]
 fn a_services_hold_outlasts_a_state_directory_that_is_configured_later() {
-    let [volume, home] = [(); 2].map(|()| private_directory());
-    let more = format!("state.directory = {:?}", volume.path());
-    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
-    for _ in 0..2 {
-        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
-    }
-    set_hold(db("db@10.0.0.1", &more, &home), None);
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
+    Kind::each("db", |kind| {
+        let [volume, home] = [(); 2].map(|()| private_directory());
+        let more = format!("state.directory = {:?}", volume.path());
+        set_hold(kind, "db@127.0.0.1", "", &home, Some("backup"));
+        for _ in 0..2 {
+            assert_eq!(hold_at_start(kind, "db@127.0.0.1", &more, &home), "backup");
+        }
+        set_hold(kind, "db@127.0.0.1", &more, &home, None);
+        assert_eq!(hold_at_start(kind, "db@127.0.0.1", "", &home), Value::Null);
+    });
 }
 
 #[test]
@@ -205,10 +224,10 @@ fn a_hold_file_of_an_earlier_release_carries_over_once() {
         fs::write(directory.join("db@default.hold"), "backup\n").unwrap();
 
         for _ in 0..2 {
-            assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
+            assert_eq!(hold_at_start(Kind::Node, "db@10.0.0.1", &more, &home), "backup");
         }
-        set_hold(db("db@10.0.0.1", &more, &home), None);
-        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), Value::Null);
+        set_hold(Kind::Node, "db@10.0.0.1", &more, &home, None);
+        assert_eq!(hold_at_start(Kind::Node, "db@10.0.0.1", &more, &home), Value::Null);
     }
 }
 
@@ -220,10 +239,10 @@ fn a_hold_in_the_journal_of_the_first_release_carries_over() {
     fs::write(directory.join("journal"), read_released("state/f78d3c8e/held-node/journal")).unwrap();
 
     for name in ["db@10.0.0.1", "db@10.0.0.7"] {
-        assert_eq!(hold_at_start(db(name, "", &home)), "restoring a backup", "{name}");
+        assert_eq!(hold_at_start(Kind::Node, name, "", &home), "restoring a backup", "{name}");
     }
-    set_hold(db("db@10.0.0.7", "", &home), None);
-    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
+    set_hold(Kind::Node, "db@10.0.0.7", "", &home, None);
+    assert_eq!(hold_at_start(Kind::Node, "db@10.0.0.1", "", &home), Value::Null);
 }
 
 impl Machine<'_> {

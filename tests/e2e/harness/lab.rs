@@ -27,10 +27,15 @@ use std::{
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use test_support::{need, tool_path};
 
-use crate::harness::host::{GOSSIP, Host, Launch, Plugins};
+use crate::harness::{
+    host::{GOSSIP, Host, Launch, Plugins},
+    kind::Kind,
+};
 
 /// Environment variable for the test inside the lab: path of the file that it creates when it has finished.
 const INSIDE: &str = "CLUSTER_E2E_LAB";
+/// Environment variable for the test inside the lab: the table of the node under test.
+const TABLE: &str = "CLUSTER_E2E_LAB_TABLE";
 const SETUP: &str = "install it with `make setup-tests`";
 /// Default port of gossip.
 pub(crate) const GOSSIP_PORT: u16 = 45_892;
@@ -44,16 +49,25 @@ pub(crate) struct Lab {
 /// Runs `body` in a lab with this number of machines. `body` must be the complete test.
 pub(crate) fn run<F: FnOnce(&Lab)>(hosts: usize, body: F) {
     let Some(end) = env::var_os(INSIDE) else {
-        return enter(std::any::type_name::<F>());
+        return enter(std::any::type_name::<F>(), Kind::Node);
     };
     let lab = Lab::build(hosts);
     body(&lab);
     fs::write(end, "").unwrap();
 }
 
+/// Like [`run`], but with a lab for each kind of local node. `service` names the service's table.
+pub(crate) fn run_each_kind<F: FnOnce(&Lab, Kind)>(hosts: usize, service: &'static str, body: F) {
+    let Ok(table) = env::var(TABLE) else {
+        return Kind::each(service, |kind| enter(std::any::type_name::<F>(), kind));
+    };
+    let kind = if table == Kind::Node.table() { Kind::Node } else { Kind::Service(service) };
+    run(hosts, |lab| body(lab, kind));
+}
+
 /// Runs the test that contains this closure again, in new namespaces. `closure` is the type name of the
 /// closure.
-fn enter(closure: &str) {
+fn enter(closure: &str, kind: Kind) {
     let test = closure.strip_suffix("::{{closure}}").and_then(|test| test.split_once("::"));
     let (_, test) = test.unwrap_or_else(|| panic!("{closure} must be a closure in a test function"));
     let namespaces = namespaces();
@@ -65,6 +79,7 @@ fn enter(closure: &str) {
         .arg(env::current_exe().unwrap())
         .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads", "1"])
         .env(INSIDE, &end)
+        .env(TABLE, kind.table())
         .stdin(Stdio::null())
         .output()
         .unwrap();

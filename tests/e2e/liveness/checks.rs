@@ -20,7 +20,10 @@ use test_support::{
     wait_for, wait_until, write_file,
 };
 
-use crate::harness::host::{Host, Launch, Plugins, private_directory};
+use crate::harness::{
+    host::{Host, Launch, Plugins, private_directory},
+    kind::Kind,
+};
 
 const NODE: &str = "app@127.0.0.1";
 const KEEP_ALIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
@@ -32,9 +35,10 @@ struct Checked {
 }
 
 impl Checked {
-    fn start(options: &str) -> Self {
+    fn start(kind: Kind, options: &str) -> Self {
         let plugins = Plugins::with(&[]);
-        let config = format!("[node]\nname = \"{NODE}\"\n[node.check]\ntimeout = \"10m\"\n{options}\n");
+        let config =
+            kind.config(&format!("[node]\nname = \"{NODE}\"\n[node.check]\ntimeout = \"10m\"\n{options}\n"));
         let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
         Self { host, _plugins: plugins }
     }
@@ -55,140 +59,158 @@ fn answer(mut stream: &TcpStream) -> bool {
 
 #[test]
 fn a_crash_is_reported_before_the_next_interval() {
-    // A busy machine can fail the trial of the open connection, so the case is repeated until the trial has passed.
-    wait_until("a report of the crash", || {
-        let server = Server::http(|_| Reply::ok(""));
-        let checked = Checked::start(&format!("http = {:?}\ninterval = \"1h\"", server.url("/")));
-        checked.host.wait_up(&[NODE]);
-        wait_until("the trial", || server.requests().len() == 2);
-        checked.host.members();
-        drop(server);
-        let until = now() + std::time::Duration::from_secs(5);
-        wait_for("the report", || {
-            let is_down = checked.host.view().state(NODE) == Some("down");
-            (is_down || now() > until).then_some(is_down)
-        })
+    Kind::each("app", |kind| {
+        // A busy machine can fail the trial of the open connection, so the case is repeated until the trial has passed.
+        wait_until("a report of the crash", || {
+            let server = Server::http(|_| Reply::ok(""));
+            let checked = Checked::start(kind, &format!("http = {:?}\ninterval = \"1h\"", server.url("/")));
+            kind.wait_up(&checked.host, &[NODE]);
+            wait_until("the trial", || server.requests().len() == 2);
+            checked.host.members();
+            drop(server);
+            let until = now() + std::time::Duration::from_secs(5);
+            wait_for("the report", || {
+                let is_down = checked.host.view().state(NODE) == Some("down");
+                (is_down || now() > until).then_some(is_down)
+            })
+        });
     });
 }
 
 #[test]
 fn an_explicit_threshold_also_applies_to_refused_connections() {
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
-    let server = Server::at(address, |_| Reply::ok(""));
-    let options = format!("http = {:?}\ninterval = \"20ms\"", server.url("/"));
-    let [default, explicit] =
-        ["", "failure_threshold = 1000000"].map(|more| Checked::start(&format!("{options}\n{more}")));
-    for checked in &[&default, &explicit] {
-        checked.host.wait_up(&[NODE]);
-    }
-    drop(server);
-    default.wait_failure("Connection refused");
-    drop(default);
-    let server = Server::at(address, |_| Reply::ok(""));
-    wait_until("further checks", || server.requests().len() > 2);
-    assert_eq!(explicit.host.view().count("node_down"), 0);
+    Kind::each("app", |kind| {
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let server = Server::at(address, |_| Reply::ok(""));
+        let options = format!("http = {:?}\ninterval = \"20ms\"", server.url("/"));
+        let [default, explicit] = ["", "failure_threshold = 1000000"]
+            .map(|more| Checked::start(kind, &format!("{options}\n{more}")));
+        for checked in &[&default, &explicit] {
+            kind.wait_up(&checked.host, &[NODE]);
+        }
+        drop(server);
+        default.wait_failure("Connection refused");
+        drop(default);
+        let server = Server::at(address, |_| Reply::ok(""));
+        wait_until("further checks", || server.requests().len() > 2);
+        assert_eq!(explicit.host.view().count("node_down"), 0);
+    });
 }
 
 #[test]
 fn a_server_that_serves_one_connection_at_a_time_is_not_blocked() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    thread::spawn(move || listener.incoming().flatten().for_each(|stream| while answer(&stream) {}));
-    let checked = Checked::start(&format!("http = \"http://127.0.0.1:{port}/\"\ninterval = \"1h\""));
-    checked.host.wait_up(&[NODE]);
-    for _ in 0..3 {
-        assert_eq!(Client::port(port).get("/").unwrap().status(), 200);
-    }
-    assert_eq!(checked.host.view().count("node_down"), 0);
+    Kind::each("app", |kind| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        thread::spawn(move || listener.incoming().flatten().for_each(|stream| while answer(&stream) {}));
+        let checked =
+            Checked::start(kind, &format!("http = \"http://127.0.0.1:{port}/\"\ninterval = \"1h\""));
+        kind.wait_up(&checked.host, &[NODE]);
+        for _ in 0..3 {
+            assert_eq!(Client::port(port).get("/").unwrap().status(), 200);
+        }
+        assert_eq!(checked.host.view().count("node_down"), 0);
+    });
 }
 
 #[test]
 fn a_server_that_closes_each_connection_gets_at_most_one_extra_check_per_interval() {
-    let (requests, started) = (Arc::new(AtomicUsize::new(0)), now());
-    let counted = Arc::clone(&requests);
-    let server = Server::raw(move |stream| {
-        counted.fetch_add(answer(&stream).into(), Relaxed);
-        // The response does not announce the end, and the connection outlasts the trial.
-        stream.set_read_timeout(Some(std::time::Duration::from_millis(15)))?;
-        answer(&stream);
-        Ok(())
+    Kind::each("app", |kind| {
+        let (requests, started) = (Arc::new(AtomicUsize::new(0)), now());
+        let counted = Arc::clone(&requests);
+        let server = Server::raw(move |stream| {
+            counted.fetch_add(answer(&stream).into(), Relaxed);
+            // The response does not announce the end, and the connection outlasts the trial.
+            stream.set_read_timeout(Some(std::time::Duration::from_millis(15)))?;
+            answer(&stream);
+            Ok(())
+        });
+        let checked = Checked::start(kind, &format!("http = {:?}\ninterval = \"200ms\"", server.url("/")));
+        wait_until("many checks", || requests.load(Relaxed) > 15);
+        let (count, intervals) = (requests.load(Relaxed), 1 + (now() - started).as_millis() / 200);
+        assert!(count as u128 <= 2 * intervals + 1, "{count} checks in {intervals} intervals");
+        assert_eq!(checked.host.view().count("node_down"), 0);
     });
-    let checked = Checked::start(&format!("http = {:?}\ninterval = \"200ms\"", server.url("/")));
-    wait_until("many checks", || requests.load(Relaxed) > 15);
-    let (count, intervals) = (requests.load(Relaxed), 1 + (now() - started).as_millis() / 200);
-    assert!(count as u128 <= 2 * intervals + 1, "{count} checks in {intervals} intervals");
-    assert_eq!(checked.host.view().count("node_down"), 0);
 }
 
 #[test]
 fn redirects_are_followed_only_on_the_same_server() {
-    let other = Server::http(|_| Reply::new(503, ""));
-    let elsewhere = other.url("/");
-    let server = Server::http(move |request| {
-        let redirect = |location: &str| Reply::new(307, "").header("location", location);
-        match request.line.as_str() {
-            "GET /a/relative" => redirect("../absolute?x=1"),
-            "GET /absolute?x=1" => redirect(&format!("http://{}/failing", request.headers["host"])),
-            "GET /loop" => redirect("/loop"),
-            "GET /elsewhere" => redirect(&elsewhere),
-            _ => Reply::new(503, ""),
-        }
+    Kind::each("app", |kind| {
+        let other = Server::http(|_| Reply::new(503, ""));
+        let elsewhere = other.url("/");
+        let server = Server::http(move |request| {
+            let redirect = |location: &str| Reply::new(307, "").header("location", location);
+            match request.line.as_str() {
+                "GET /a/relative" => redirect("../absolute?x=1"),
+                "GET /absolute?x=1" => redirect(&format!("http://{}/failing", request.headers["host"])),
+                "GET /loop" => redirect("/loop"),
+                "GET /elsewhere" => redirect(&elsewhere),
+                _ => Reply::new(503, ""),
+            }
+        });
+        let start = |path: &str| {
+            Checked::start(kind, &format!("http = {:?}\nheaders.host = \"shop.example\"", server.url(path)))
+        };
+        start("/a/relative").wait_failure("HTTP status 503");
+        start("/loop").wait_failure("more than 10 redirects");
+        let checked = start("/elsewhere");
+        kind.wait_up(&checked.host, &[NODE]);
+        checked.host.wait_line("check passes without following a redirect");
+        assert_eq!(other.requests(), []);
     });
-    let start = |path: &str| {
-        Checked::start(&format!("http = {:?}\nheaders.host = \"shop.example\"", server.url(path)))
-    };
-    start("/a/relative").wait_failure("HTTP status 503");
-    start("/loop").wait_failure("more than 10 redirects");
-    let checked = start("/elsewhere");
-    checked.host.wait_up(&[NODE]);
-    checked.host.wait_line("check passes without following a redirect");
-    assert_eq!(other.requests(), []);
 }
 
 #[test]
 fn https_verifies_the_certificate_and_sends_the_current_headers() {
-    let (authority, directory) = (Authority::generate(), private_directory());
-    let [ca, other_ca, token] = ["ca", "other", "token"].map(|name| directory.path().join(name));
-    write_file(&ca, authority.pem());
-    write_file(&other_ca, Authority::generate().pem());
-    write_file(&token, "old");
-    let server = Server::https(authority.server("shop.example"), |request| {
-        Reply::new(if request.headers["x-token"] == "new" { 200 } else { 401 }, "")
+    Kind::each("app", |kind| {
+        let (authority, directory) = (Authority::generate(), private_directory());
+        let [ca, other_ca, token] = ["ca", "other", "token"].map(|name| directory.path().join(name));
+        write_file(&ca, authority.pem());
+        write_file(&other_ca, Authority::generate().pem());
+        write_file(&token, "old");
+        let server = Server::https(authority.server("shop.example"), |request| {
+            Reply::new(if request.headers["x-token"] == "new" { 200 } else { 401 }, "")
+        });
+        let start = |options: &str| {
+            let url = server.url("/");
+            Checked::start(
+                kind,
+                &format!("http = {url:?}\ninterval = \"50ms\"\nheaders.x-token.file = {token:?}\n{options}"),
+            )
+        };
+        start(&format!("ca_file = {ca:?}")).wait_failure("invalid peer certificate");
+        start(&format!("ca_file = {other_ca:?}\nheaders.host = \"shop.example\""))
+            .wait_failure("invalid peer certificate");
+        let passing = [
+            start(&format!("ca_file = {ca:?}\nheaders.host = \"shop.example\"")),
+            start("tls_skip_verify = true"),
+        ];
+        for checked in &passing {
+            checked.wait_failure("HTTP status 401");
+        }
+        write_file(&token, "new");
+        for checked in &passing {
+            kind.wait_up(&checked.host, &[NODE]);
+        }
     });
-    let start = |options: &str| {
-        let url = server.url("/");
-        Checked::start(&format!(
-            "http = {url:?}\ninterval = \"50ms\"\nheaders.x-token.file = {token:?}\n{options}"
-        ))
-    };
-    start(&format!("ca_file = {ca:?}")).wait_failure("invalid peer certificate");
-    start(&format!("ca_file = {other_ca:?}\nheaders.host = \"shop.example\""))
-        .wait_failure("invalid peer certificate");
-    let passing = [
-        start(&format!("ca_file = {ca:?}\nheaders.host = \"shop.example\"")),
-        start("tls_skip_verify = true"),
-    ];
-    for checked in &passing {
-        checked.wait_failure("HTTP status 401");
-    }
-    write_file(&token, "new");
-    for checked in &passing {
-        checked.host.wait_up(&[NODE]);
-    }
 }
 
 #[test]
 fn the_processes_of_a_command_end_with_the_daemon() {
-    let directory = private_directory();
-    let file = directory.path().join("ids");
-    let script = format!("sleep 600 & echo $$ $! > {}; wait", file.display());
-    let checked = Checked::start(&format!("exec = [\"sh\", \"-c\", {script:?}]"));
-    let ids = wait_for("the command", || fs::read_to_string(&file).ok().filter(|ids| ids.ends_with('\n')));
-    // The daemon answers only after it has started all processes of the command.
-    checked.host.members();
-    checked.host.kill();
-    // A process that has ended has no command line, also before it is reaped.
-    let runs =
-        |id: &str| fs::read(Path::new("/proc").join(id).join("cmdline")).is_ok_and(|line| !line.is_empty());
-    wait_until("the end of the command", || !ids.split_whitespace().any(runs));
+    Kind::each("app", |kind| {
+        let directory = private_directory();
+        let file = directory.path().join("ids");
+        let script = format!("sleep 600 & echo $$ $! > {}; wait", file.display());
+        let checked = Checked::start(kind, &format!("exec = [\"sh\", \"-c\", {script:?}]"));
+        let ids =
+            wait_for("the command", || fs::read_to_string(&file).ok().filter(|ids| ids.ends_with('\n')));
+        // The daemon answers only after it has started all processes of the command.
+        checked.host.members();
+        checked.host.kill();
+        // A process that has ended has no command line, also before it is reaped.
+        let runs = |id: &str| {
+            fs::read(Path::new("/proc").join(id).join("cmdline")).is_ok_and(|line| !line.is_empty())
+        };
+        wait_until("the end of the command", || !ids.split_whitespace().any(runs));
+    });
 }
