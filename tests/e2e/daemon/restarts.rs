@@ -127,7 +127,7 @@ fn long_a_running_daemon_does_not_move_to_a_virtual_ip() {
 }
 
 /// Holds the node under test, and returns the response.
-fn hold_service(kind: Kind, host: &Host, reason: &str) -> Value {
+fn hold_service(kind: Kind, host: &Host, reason: Option<&str>) -> Value {
     let request = Request::patch(kind.path("/v1/node")).body(json!({ "hold": reason }).to_string()).unwrap();
     let response = host.client().send(request).unwrap();
     assert_eq!(response.status(), 200, "{response:?}");
@@ -146,7 +146,7 @@ fn long_a_cloned_machine_joins_as_a_new_node() {
         let original = start(lab, 1, &lines(&disk), SEEDS);
         kind.wait_up(&original, &[web(1)]);
         assert!(kind.cli(&original, "attributes rack=a").status.success());
-        assert_eq!(hold_service(kind, &original, "imaging")["save_error"], Value::Null);
+        assert_eq!(hold_service(kind, &original, Some("imaging"))["save_error"], Value::Null);
 
         lab::tool("cp", &["-a", &format!("{}/.", disk.path().display()), copy.path().to_str().unwrap()], "");
         let clone = start(lab, 2, &lines(&copy), SEEDS);
@@ -416,7 +416,9 @@ fn long_doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
         check("the state directory can't be written");
 
         // A hold is meant to outlast restarts, so the operator has to hear that this one wouldn't.
-        assert!(hold_service(Kind::Node, &host, "disk")["save_error"].is_string());
+        assert!(hold_service(Kind::Node, &host, Some("disk"))["save_error"].is_string());
+        // The next attempt to save it would create the directory again.
+        assert_eq!(hold_service(Kind::Node, &host, None)["save_error"], Value::Null);
 
         fs::remove_dir_all(disk.path().join("state")).unwrap();
         check("the state directory was deleted");
