@@ -140,7 +140,7 @@ impl AddressHints {
         if let Some(shared) = &self.shared {
             // The services need their own record, for the time when `[node]` is gone.
             return Ok(DerivedAddress {
-                file: shared.file.as_ref().and(self.file.clone()),
+                file: shared.file.as_ref().and_then(|_| self.file.clone()),
                 ..shared.clone()
             });
         }

@@ -43,6 +43,7 @@ pub(crate) struct Daemon {
 pub(crate) struct Check;
 
 /// Runs a test for each kind of node. It gets the node's key.
+#[expect(clippy::print_stdout, reason = "a failing test has to show its kind")]
 pub(crate) fn for_both_kinds(test: impl Fn(&LocalKey)) {
     for key in [LocalKey::ANCHOR, LocalKey::service("app")] {
         println!("as the {key}");

@@ -77,14 +77,14 @@ impl Machine {
 
         match *step {
             Step::SetFailing(..) => {
-                *self.failing.lock().unwrap() = model.failing.iter().map(ToString::to_string).collect()
+                *self.failing.lock().unwrap() = model.failing.iter().map(ToString::to_string).collect();
             }
             Step::Drain(name, is_drained) => self.update(name, &json!({ "draining": is_drained })),
             Step::Hold(name, is_held) => {
-                self.update(name, &json!({ "hold": is_held.then_some("maintenance") }))
+                self.update(name, &json!({ "hold": is_held.then_some("maintenance") }));
             }
             Step::SetVersion(name, version) => {
-                self.update(name, &json!({ "attributes": { "version": version.to_string() } }))
+                self.update(name, &json!({ "attributes": { "version": version.to_string() } }));
             }
             Step::HoldMachine(true) => self.send("PUT", "/v1/holds/machine", r#"{"reason": "a new disk"}"#),
             Step::HoldMachine(false) => self.send("DELETE", "/v1/holds/machine", ""),

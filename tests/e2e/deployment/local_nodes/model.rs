@@ -146,7 +146,7 @@ impl Model {
                 }
             }
             Step::SetNodeTable(true) => {
-                drop(self.running.insert(SITE, Instance::new(Options::of_table(SITE))))
+                self.running.insert(SITE, Instance::new(Options::of_table(SITE)));
             }
             Step::SetNodeTable(false) => drop(self.running.remove(SITE)),
             Step::SetFailing(address, true) => drop(self.failing.insert(address)),
