@@ -17,6 +17,8 @@ mkdir -m 777 /run/lab/ran /run/lab/volume
 chown 901:901 /run/cluster-host /run/lab/daemon
 chown 902:902 /run/lab/alice
 export PATH=/run/lab/bin:$PATH HOME=/run/lab/private
+# The suggested commands pass on such variables.
+unset CLUSTER_HOST_HOLD_FILE
 cd /run/lab/empty
 
 # The result must not depend on whether this machine has the package, or which other users it has.
