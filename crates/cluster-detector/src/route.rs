@@ -159,6 +159,14 @@ impl Route {
             // A newly advertised address outranks whatever has worked so far.
             self.address = location.advertised.or(self.address);
         }
+
+        // A peer may send from its new address before it announces it. Unless we probe it, nothing else would correct ours.
+        let is_given_up =
+            |it: SocketAddr| self.location.hosts.contains(&it.ip()) && !location.hosts.contains(&it.ip());
+        if location.advertised.is_none() && self.address.is_some_and(is_given_up) {
+            self.address = self.source.filter(|it| location.hosts.contains(&it.ip())).or(self.address);
+        }
+
         let has_changed = location != self.location;
         self.location = location;
         has_changed

@@ -395,3 +395,30 @@ fn inject(cluster: &mut Cluster, fault: Fault) {
         }
     }
 }
+
+/// The machine sends from its new address before it announces it. A daemon that doesn't probe it then has to ask for its list.
+#[test]
+fn services_that_move_after_a_split_are_up_everywhere() {
+    let setup = Setup {
+        is_authenticated: false,
+        connects: false,
+        gossips: true,
+        has_seeds: false,
+        polls: false,
+        missing_is_leaving: false,
+        registers: false,
+        detects: true,
+        needs_peers: false,
+        has_services: true,
+    };
+    let faults = vec![
+        (65_366, Fault::Split { first: 3 }),
+        (79_710, Fault::Block { from: 3, to: 0 }),
+        (109_660, Fault::Heal),
+        (116_983, Fault::Split { first: 0 }),
+        (174_328, Fault::Split { first: 0 }),
+        (212_290, Fault::Machine(0, MachineFault::Move)),
+    ];
+    let (seed, harmless, last_phase) = (4_657_369_341_754_436_270, Harmless::Reload, Duration::ZERO);
+    run(Script { seed, setup, faults, harmless, last_phase }, 7, Duration::from_mins(5));
+}
