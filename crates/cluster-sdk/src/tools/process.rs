@@ -2,33 +2,25 @@
 //!
 //! Each command gets a clean [`Environment`] and its own process group. Dropping the future kills the command and every
 //! process that it started. On systems with `/bin/sh`, they are also killed if the calling process is.
+//!
+//! A command starts on a thread of its own, so a program on a file system that hangs doesn't block the caller.
+
+mod group;
 
 use std::{
-    env,
-    ffi::OsStr,
-    fmt, io,
-    os::{fd::OwnedFd, unix::process::CommandExt as _},
-    path::{Path, PathBuf},
-    pin::pin,
-    process::{Child, ExitStatus, Stdio},
-    sync::{Arc, Mutex},
-    thread,
-    time::Duration,
+    ffi::OsStr, fmt, io, mem, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, time::Duration,
 };
 
-use rustix::{
-    fs::{Access, access},
-    io::Errno,
-    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid},
-};
+use rustix::io::Errno;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::unix::pipe::{Receiver, Sender},
-    sync::oneshot,
+    sync::watch,
     time::timeout,
 };
 
-use crate::{Environment, Reason, interface::mutex::lock};
+use self::group::{Launch, LaunchError, Pipes, ProcessGroup};
+use crate::{Environment, Reason};
 
 /// How many bytes to keep from the end of the output, to explain a failure.
 const TAIL_BYTES_MAX: usize = 4 * 1024;
@@ -37,8 +29,6 @@ const REASON_LINES_MAX: usize = 5;
 const REASON_LINE_CHARS_MAX: usize = 300;
 /// How long to keep reading output after a command exits. A background process could hold the pipe open forever.
 const OUTPUT_GRACE: Duration = Duration::from_millis(250);
-/// The stack size for the thread that waits for a command to exit.
-const STACK_BYTES: usize = 64 * 1024;
 
 /// A command to run.
 ///
@@ -63,12 +53,16 @@ const STACK_BYTES: usize = 64 * 1024;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Command<'a> {
-    command: std::process::Command,
+    launch: Launch,
     program: String,
     environment: Environment<'a>,
     input: &'a [u8],
     timeout: Option<Duration>,
 }
+
+/// Follows a command's process, even after the command's future has been dropped.
+#[derive(Debug, Clone)]
+pub struct ProcessWatch(watch::Receiver<Option<u32>>);
 
 /// The error returned when a command fails.
 #[derive(Debug, thiserror::Error)]
@@ -145,6 +139,29 @@ impl From<CommandError> for Reason {
     }
 }
 
+impl From<LaunchError> for CommandFailure {
+    fn from(error: LaunchError) -> Self {
+        match error {
+            LaunchError::NoInterpreter => Self::NoInterpreter,
+            LaunchError::Other(error) => Self::Start(error),
+        }
+    }
+}
+
+impl ProcessWatch {
+    /// Returns the process ID, once the command has started.
+    #[must_use]
+    pub fn id(&self) -> Option<u32> {
+        *self.0.borrow()
+    }
+
+    /// Waits until the command has exited, or can no longer start. If its file system hangs, that may be long after it
+    /// has timed out.
+    pub async fn wait_ended(&mut self) {
+        while self.0.changed().await.is_ok() {}
+    }
+}
+
 fn failure_output(output: &str) -> String {
     if output.is_empty() { ", without any output".to_owned() } else { format!(": {output}") }
 }
@@ -157,30 +174,32 @@ impl<'a> Command<'a> {
     pub fn new(words: &[String], environment: Environment<'a>) -> Self {
         let mut words = words.iter();
         let program = words.next().cloned().unwrap_or_default();
-        let variables = environment.variables();
-        let file = variables.get(OsStr::new("PATH")).and_then(|path| find_program(&program, path));
-        let mut command = std::process::Command::new(file.unwrap_or_else(|| PathBuf::from(&program)));
-        command.arg0(&program).args(words).env_clear().envs(variables).process_group(0);
+        let launch = Launch {
+            program: program.clone(),
+            arguments: words.map(Into::into).collect(),
+            variables: environment.variables(),
+            ..Launch::default()
+        };
 
         // A whole command line that was written as one item may contain a secret, so errors only show its first word.
         let program = match program.split_once(char::is_whitespace) {
             Some((first, _)) if !Path::new(&program).exists() => format!("{first} …"),
             _ => program,
         };
-        Self { command, program, environment, input: &[], timeout: None }
+        Self { launch, program, environment, input: &[], timeout: None }
     }
 
     /// Adds an argument.
     #[must_use]
     pub fn arg(mut self, argument: impl AsRef<OsStr>) -> Self {
-        self.command.arg(argument);
+        self.launch.arguments.push(argument.as_ref().to_owned());
         self
     }
 
     /// Sets an environment variable. Unlike the values in the [`Environment`], this one isn't redacted from errors.
     #[must_use]
     pub fn env(mut self, name: impl AsRef<OsStr>, value: impl AsRef<OsStr>) -> Self {
-        self.command.env(name, value);
+        self.launch.variables.insert(name.as_ref().to_owned(), value.as_ref().to_owned());
         self
     }
 
@@ -196,6 +215,12 @@ impl<'a> Command<'a> {
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
+    }
+
+    /// Returns a handle that follows the command's process.
+    #[must_use]
+    pub fn watch(&self) -> ProcessWatch {
+        ProcessWatch(self.launch.id.subscribe())
     }
 
     /// Runs the command and discards its output. Any background processes that it started keep running.
@@ -227,13 +252,13 @@ impl<'a> Command<'a> {
     }
 
     async fn run_to_end(&mut self, purpose: Purpose) -> Result<Vec<u8>, CommandFailure> {
-        let stdin = if self.input.is_empty() { Stdio::null() } else { Stdio::piped() };
-        self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = self.command.spawn().map_err(|error| self.start_failure(error))?;
-        let stdin = child.stdin.take().map(OwnedFd::from);
-        let stdout = child.stdout.take().map(OwnedFd::from);
-        let stderr = child.stderr.take().map(OwnedFd::from);
-        let (_group, mut exit) = ProcessGroup::wait_in_thread(child, purpose)?;
+        let launch = Launch {
+            has_input: !self.input.is_empty(),
+            keeps_children: purpose == Purpose::Effect,
+            ..mem::take(&mut self.launch)
+        };
+        let mut group = ProcessGroup::start(launch)?;
+        let Pipes { stdin, stdout, stderr } = (&mut group.pipes).await.map_err(io::Error::other)??;
         let mut output = Capture { bytes: Vec::new(), purpose };
         let mut errors = Capture { bytes: Vec::new(), purpose: Purpose::Effect };
         let status = {
@@ -244,9 +269,9 @@ impl<'a> Command<'a> {
                 biased;
                 read = &mut pipes => {
                     read?;
-                    (&mut exit).await
+                    (&mut group.exit).await
                 }
-                status = &mut exit => {
+                status = &mut group.exit => {
                     match (timeout(OUTPUT_GRACE, pipes).await, purpose) {
                         (Ok(read), _) => drop(read?),
                         (Err(_elapsed), Purpose::Output { .. }) => return Err(CommandFailure::OutputHeldOpen),
@@ -265,17 +290,6 @@ impl<'a> Command<'a> {
             reason = self.last_lines(&output.bytes);
         }
         Err(CommandFailure::Failed { status, output: reason })
-    }
-
-    fn start_failure(&self, error: io::Error) -> CommandFailure {
-        // A bare name is one that wasn't found in `PATH`.
-        let program = self.command.get_program();
-        let exists = program.as_encoded_bytes().contains(&b'/') && Path::new(program).is_file();
-        if exists && error.kind() == io::ErrorKind::NotFound {
-            CommandFailure::NoInterpreter
-        } else {
-            CommandFailure::Start(error)
-        }
     }
 
     /// Returns the last lines of output, with the values of environment variables redacted.
@@ -311,16 +325,6 @@ impl fmt::Debug for Command<'_> {
 enum Purpose {
     Effect,
     Output { bytes_max: usize },
-}
-
-/// Looks up a program in the directories in `path`. Given a file, the standard library uses `posix_spawn`. Given a bare
-/// name, it uses `fork`, which gets slower as the daemon's memory grows.
-fn find_program(name: &str, path: &OsStr) -> Option<PathBuf> {
-    if name.contains('/') {
-        return None;
-    }
-    let mut files = env::split_paths(path).map(|directory| directory.join(name));
-    files.find(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok())
 }
 
 /// Writes to a command's standard input.
@@ -362,66 +366,6 @@ impl Capture {
             }
         }
     }
-}
-
-/// A command's processes, which are killed if this is dropped before the command exits.
-struct ProcessGroup {
-    leader: Pid,
-    /// Whether the command has been reaped, after which its PID may be reused.
-    is_reaped: Arc<Mutex<bool>>,
-}
-
-impl ProcessGroup {
-    /// Waits for a command to exit, on a separate thread. That way it is reaped even if the runtime shuts down first,
-    /// and we don't need a signal handler, which plugins must not install.
-    fn wait_in_thread(
-        mut child: Child,
-        purpose: Purpose,
-    ) -> io::Result<(Self, oneshot::Receiver<io::Result<ExitStatus>>)> {
-        let leader = Pid::from_child(&child);
-        let watchdog = start_watchdog(leader);
-        let is_reaped = Arc::new(Mutex::new(false));
-        let group = Self { leader, is_reaped: Arc::clone(&is_reaped) };
-        let (sender, exit) = oneshot::channel();
-        let thread = thread::Builder::new().name("command".to_owned()).stack_size(STACK_BYTES);
-        thread.spawn(move || {
-            let exited = waitid(WaitId::Pid(leader), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
-            let mut is_reaped = lock(&is_reaped);
-            if purpose != Purpose::Effect {
-                kill(leader);
-            }
-            // Kill the watchdog before it sees EOF, since background processes may be allowed to keep running.
-            drop(watchdog.and_then(|mut watchdog| watchdog.kill().and_then(|()| watchdog.wait())));
-            let status = exited.map_err(io::Error::from).and_then(|_| child.wait());
-            *is_reaped = true;
-            drop(is_reaped);
-            // There is no receiver if the future was dropped.
-            drop(sender.send(status));
-        })?;
-        Ok((group, exit))
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        let is_reaped = lock(&self.is_reaped);
-        if !*is_reaped {
-            kill(self.leader);
-        }
-    }
-}
-
-/// Starts a watchdog process that kills the group when its stdin closes, which happens when this process exits. Unlike
-/// `PR_SET_PDEATHSIG`, this also reaches a script's children, and works on macOS.
-fn start_watchdog(group: Pid) -> io::Result<Child> {
-    let mut watchdog = std::process::Command::new("/bin/sh");
-    watchdog.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(group.as_raw_pid());
-    watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
-}
-
-fn kill(group: Pid) {
-    // This can only fail if every process in the group has already exited.
-    kill_process_group(group, Signal::KILL).unwrap_or_default();
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-use std::{collections::BTreeMap, fs, os::unix::fs::symlink, path::Path, thread};
+use std::{collections::BTreeMap, env, fs, os::unix::fs::symlink, path::Path, thread};
 
-use rustix::process::kill_process;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
 use super::*;
