@@ -118,6 +118,13 @@ fn long_the_unit_is_valid_and_well_protected() {
     );
 }
 
+/// systemd.exec(5) calls the option incompatible with just-in-time compilers, and checks and hooks would inherit it.
+#[test]
+fn the_unit_lets_commands_run_node_and_java() {
+    let text = fs::read_to_string(root().join(UNIT)).unwrap();
+    assert!(!text.lines().any(|line| line.starts_with("MemoryDenyWriteExecute")), "{text}");
+}
+
 #[test]
 fn the_unit_for_further_daemons_differs_only_in_its_paths() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
