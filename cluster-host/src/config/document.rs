@@ -9,8 +9,9 @@ use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 use super::{
     diagnostic::SpanMap,
-    expand::{Expander, OptionKind},
+    expand::{Expander, OptionKind, Place},
     problems::Problems,
+    shell::ShellScan,
 };
 
 /// How the names of options end that hold secrets.
@@ -58,7 +59,7 @@ impl Document {
             }
         }
 
-        let value = reader.value(&DeValue::Table(table.into_inner()), "", 0);
+        let value = reader.value(&DeValue::Table(table.into_inner()), "", 0, ShellScan::default());
         Ok(Self { value, ..reader.document })
     }
 }
@@ -68,23 +69,26 @@ impl DocumentReader<'_> {
         self.starts.partition_point(|start| *start <= offset)
     }
 
-    /// Converts the value at `path`, and records that its key is written at `offset`.
-    fn value(&mut self, value: &DeValue<'_>, path: &str, offset: usize) -> Value {
+    /// Converts the value at `path`, and records that its key is written at `offset`. In a list, `earlier` has scanned
+    /// the items before it.
+    fn value(&mut self, value: &DeValue<'_>, path: &str, offset: usize, earlier: ShellScan) -> Value {
         let line = self.line(offset);
         self.document.spans.insert(path.to_owned(), (line, offset));
 
         match value {
-            DeValue::String(text) => match self.expander.expand(text, place(path, &self.hook_variables)) {
-                // TOML can't express an unquoted variable, so convert the port to a number here.
-                Ok(expanded) if text.starts_with("${") && is_port(path) => {
-                    expanded.parse::<u64>().map_or(Value::String(expanded), Value::from)
+            DeValue::String(text) => {
+                match self.expander.expand(text, place(path, earlier.is_script(text), &self.hook_variables)) {
+                    // TOML can't express an unquoted variable, so convert the port to a number here.
+                    Ok(expanded) if text.starts_with("${") && is_port(path) => {
+                        expanded.parse::<u64>().map_or(Value::String(expanded), Value::from)
+                    }
+                    Ok(text) => Value::String(text),
+                    Err(message) => {
+                        self.document.errors.add(path, message);
+                        Value::String(stand_in(text))
+                    }
                 }
-                Ok(text) => Value::String(text),
-                Err(message) => {
-                    self.document.errors.add(path, message);
-                    Value::String(stand_in(text))
-                }
-            },
+            }
             DeValue::Integer(digits) => {
                 let number = i128::from_str_radix(digits.as_str(), digits.radix()).ok();
                 self.number(number.and_then(Number::from_i128), path, "the number is too large")
@@ -97,8 +101,13 @@ impl DocumentReader<'_> {
             DeValue::Datetime(time) => Value::String(time.to_string()),
             DeValue::Array(items) => {
                 let mut list = Vec::new();
+                // A plugin's schema isn't known yet, so any list may be a command.
+                let mut scan = ShellScan::default();
                 for (index, item) in items.iter().enumerate() {
-                    list.push(self.value(item.get_ref(), &format!("{path}[{index}]"), item.span().start));
+                    let item =
+                        self.value(item.get_ref(), &format!("{path}[{index}]"), item.span().start, scan);
+                    scan = scan.after(item.as_str().unwrap_or_default());
+                    list.push(item);
                 }
                 Value::Array(list)
             }
@@ -112,7 +121,7 @@ impl DocumentReader<'_> {
                 for (key, item) in table {
                     let name = self.key(key.get_ref(), path);
                     let item_path = key_path(path, &name);
-                    let item = self.value(item.get_ref(), &item_path, key.span().start);
+                    let item = self.value(item.get_ref(), &item_path, key.span().start, ShellScan::default());
                     if map.insert(name, item).is_some() {
                         self.document.errors.add(&item_path, "two topologies have this name; rename one");
                     }
@@ -127,7 +136,7 @@ impl DocumentReader<'_> {
         if path != "topologies" {
             return key.to_owned();
         }
-        self.expander.expand(key, OptionKind::Plain).unwrap_or_else(|message| {
+        self.expander.expand(key, Place::default()).unwrap_or_else(|message| {
             // With a valid name, the rest of the topology can still be checked.
             let stand_in = key.replace(['$', '{', '}'], "");
             self.document.errors.add(key_path(path, &stand_in), message);
@@ -150,16 +159,19 @@ fn hook_key(path: &str) -> Option<&str> {
 }
 
 /// Returns what kind of option a key is. A plugin's schema isn't known yet, so this goes by its name.
-fn place<'a>(path: &str, hook_variables: &'a [String]) -> OptionKind<'a> {
-    if hook_key(path).is_some_and(|key| key.starts_with(".command[")) {
-        OptionKind::HookCommand(hook_variables)
-    } else if path.split(['.', '[']).any(|key| SECRET_ENDINGS.iter().any(|it| key.ends_with(it)))
-        && !path.ends_with(".file")
-    {
+fn place<'a>(path: &str, is_script: bool, hook_variables: &'a [String]) -> Place<'a> {
+    let is_secret = path.split(['.', '[']).any(|key| SECRET_ENDINGS.iter().any(|it| key.ends_with(it)));
+    let kind = if is_script {
+        OptionKind::Script
+    } else if is_secret && !path.ends_with(".file") {
         OptionKind::Secret
     } else {
         OptionKind::Plain
-    }
+    };
+
+    // `env` only applies to the command, and may itself take a variable of the same name from the daemon.
+    let hook_env = hook_key(path).map(|key| if key.starts_with(".command[") { hook_variables } else { &[] });
+    Place { kind, hook_env }
 }
 
 /// Returns a value for a string whose variable isn't set.

@@ -18,24 +18,36 @@ const COMMAND_VARIABLES: [&str; 12] = [
 /// The maximum number of bytes that variables may add to a configuration.
 const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
 const MALFORMED: &str = "invalid variable name in `${…}`; write `${NAME}` or `${NAME:-default}`";
+const IN_SCRIPT: &str = "`${…}` in a shell's script would be replaced before the shell runs, where every user can see it; \
+                         for one of the daemon's variables, write `$NAME` and add NAME to `pass_env`; for the shell's \
+                         own, write `$${…}`";
 const UNSET_IN_SECRET: &str =
     "a `${…}` in it names an environment variable that is not set; set it, or write `$$` for a plain `$`";
 
+/// Where a string is, as far as that matters to its variables.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Place<'a> {
+    pub(super) kind: OptionKind,
+    /// In a hook, the names that its `env` sets for this option.
+    pub(super) hook_env: Option<&'a [String]>,
+}
+
 /// The kind of option that a string is in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum OptionKind<'a> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum OptionKind {
+    #[default]
     Plain,
     /// It may be a secret, so errors don't quote any of it.
     Secret,
-    /// A hook's `command`, with the names in the hook's `env`.
-    HookCommand(&'a [String]),
+    /// A shell's script. A value pasted into it would show in `ps`, and run as code. Leaving `${` to the shell isn't safe
+    /// either: the shell doesn't get the daemon's variables, so they'd silently be empty.
+    Script,
 }
 
-impl OptionKind<'_> {
-    /// Whether a variable is set for each run of the command.
+impl Place<'_> {
+    /// Whether a variable is set for each run of a hook.
     fn is_set_later(self, name: &str) -> bool {
-        let Self::HookCommand(own) = self else { return false };
-        COMMAND_VARIABLES.contains(&name) || own.iter().any(|it| it == name)
+        self.hook_env.is_some_and(|own| COMMAND_VARIABLES.contains(&name) || own.iter().any(|it| it == name))
     }
 }
 
@@ -51,7 +63,7 @@ impl<'a> Expander<'a> {
     }
 
     /// Expands the variables in `text`. Expansion isn't recursive: a variable's value is used as is.
-    pub(super) fn expand(&mut self, text: &str, place: OptionKind<'_>) -> Result<String, String> {
+    pub(super) fn expand(&mut self, text: &str, place: Place<'_>) -> Result<String, String> {
         let mut expanded = String::with_capacity(text.len());
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -63,14 +75,16 @@ impl<'a> Expander<'a> {
                 continue;
             };
 
+            if place.kind == OptionKind::Script {
+                return Err(IN_SCRIPT.to_owned());
+            }
+
             let (reference, after) =
                 inner.split_once('}').ok_or("`${` without `}`; write `$$` for a plain `$`")?;
             // If the variable is the whole string, its name can't be part of a secret.
             let is_whole = text.len() == reference.len() + "${}".len();
-            let value = self.value(
-                reference,
-                if is_whole && place == OptionKind::Secret { OptionKind::Plain } else { place },
-            )?;
+            let kind = if is_whole { OptionKind::Plain } else { place.kind };
+            let value = self.value(reference, Place { kind, ..place })?;
             self.bytes_left = self
                 .bytes_left
                 .checked_sub(value.len())
@@ -82,7 +96,7 @@ impl<'a> Expander<'a> {
         Ok(expanded)
     }
 
-    fn value(&self, reference: &str, place: OptionKind<'_>) -> Result<String, String> {
+    fn value(&self, reference: &str, place: Place<'_>) -> Result<String, String> {
         let (name, default) = match reference.split_once(":-") {
             Some((name, default)) => (name, Some(default)),
             None => (reference, None),
@@ -101,7 +115,7 @@ impl<'a> Expander<'a> {
                  `${name}` inside [\"sh\", \"-c\", \"…\"]"
             )),
             (_, Some(default)) => Ok(default.to_owned()),
-            (None, None) if place == OptionKind::Secret => Err(UNSET_IN_SECRET.to_owned()),
+            (None, None) if place.kind == OptionKind::Secret => Err(UNSET_IN_SECRET.to_owned()),
             (None, None) => Err(format!(
                 "environment variable {name} is not set; set it, or write `${{{name}:-default}}`"
             )),
@@ -143,7 +157,7 @@ mod tests {
             ("${1A}", Err(MALFORMED)),
             ("${A-b}", Err(MALFORMED)),
         ] {
-            let expanded = Expander::new(&env).expand(text, OptionKind::Plain);
+            let expanded = Expander::new(&env).expand(text, Place::default());
             assert_eq!(expanded.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }
@@ -151,7 +165,7 @@ mod tests {
     #[test]
     fn limits_the_size_of_the_result() {
         let env = |_: &str| Some("x".repeat(1024 * 1024));
-        let err = Expander::new(&env).expand(&"${X}".repeat(100_000), OptionKind::Plain).unwrap_err();
+        let err = Expander::new(&env).expand(&"${X}".repeat(100_000), Place::default()).unwrap_err();
         assert_eq!(err, "variables add more than 4194304 bytes");
     }
 }
