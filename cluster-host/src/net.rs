@@ -9,7 +9,6 @@ mod listener;
 mod locality;
 mod stream;
 mod tls;
-mod tls_client;
 mod tls_config;
 
 pub(crate) use cluster_core::{host_and_port, is_loopback_host, with_port};
@@ -23,7 +22,7 @@ pub(crate) use self::client_credentials::CredentialFiles;
 
 pub(crate) use self::{
     access::Access, credential_file::FileId, listener::ListeningSocket, locality::Locality,
-    stream::BoxedStream, tls::Tls, tls_client::TlsClient,
+    stream::BoxedStream, tls::Tls,
 };
 pub use self::{
     access::AccessConfig,

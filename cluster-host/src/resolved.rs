@@ -14,7 +14,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    check::{ApplicationCheck, Role},
+    check::{ApplicationCheck, Checker, Role},
     config::{Config, FailureDetectorConfig, NodeConfig, PluginRef, Severity, TopologyConfig},
     text::with_help,
 };
@@ -36,6 +36,8 @@ pub(crate) struct ResolvedConfig {
     pub(crate) config: Config,
     pub(crate) desired: DesiredState,
     pub(crate) unusable: Vec<UnusablePlugin>,
+    /// Runs the nodes' checks. Every later configuration has to use it too.
+    pub(crate) checker: Checker,
 }
 
 /// A strategy or connector that a daemon would start without.
@@ -61,9 +63,13 @@ struct ParentProcess;
 
 impl ResolvedConfig {
     /// Finds and checks a configuration's plugins.
-    pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, PluginError> {
+    pub(crate) fn new(
+        config: Config,
+        registry: &mut PluginRegistry,
+        checker: Checker,
+    ) -> Result<Self, PluginError> {
         registry.apply_config(&config.plugins);
-        Self::resolve(config, registry, None)
+        Self::resolve(config, registry, checker, None)
     }
 
     /// Whether a plugin crashed or hung in the check. It doesn't run until it has been [asked again](Self::resolve_again).
@@ -75,7 +81,7 @@ impl ResolvedConfig {
 
     /// Checks the plugins that have broken down once more, and leaves the others alone.
     pub(crate) fn resolve_again(&self, registry: &PluginRegistry) -> Result<Self, PluginError> {
-        let mut resolved = Self::resolve(self.config.clone(), registry, Some(self))?;
+        let mut resolved = Self::resolve(self.config.clone(), registry, self.checker.clone(), Some(self))?;
         resolved.keep_sources(&self.desired.sources());
         Ok(resolved)
     }
@@ -103,6 +109,7 @@ impl ResolvedConfig {
     fn resolve(
         mut config: Config,
         registry: &PluginRegistry,
+        checker: Checker,
         earlier: Option<&Self>,
     ) -> Result<Self, PluginError> {
         let mut resolver =
@@ -138,12 +145,12 @@ impl ResolvedConfig {
             takes_erlang: config.is_parent_erlang.unwrap_or(has_own_connections)
                 || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
-            locals: desired_locals(&config),
+            locals: desired_locals(&config, &checker),
             detector: config.failure_detector.as_ref().map(detector_options),
             topologies,
             connectors,
         };
-        Ok(Self { config, desired, unusable: resolver.unusable })
+        Ok(Self { config, desired, unusable: resolver.unusable, checker })
     }
 
     /// Keeps the running strategy, and its old options, wherever its new plugin is unusable. Stopping it would
@@ -227,27 +234,28 @@ impl ErlangNode for ParentProcess {
 }
 
 /// Returns the nodes that a configuration has the daemon run.
-pub(crate) fn desired_locals(config: &Config) -> BTreeMap<LocalKey, DesiredNode> {
+fn desired_locals(config: &Config, checker: &Checker) -> BTreeMap<LocalKey, DesiredNode> {
     let mut locals = BTreeMap::new();
     if let Some(node) = config.own_node() {
         let kind = if config.node.is_some() { LocalKind::Application } else { LocalKind::StandIn };
-        locals.insert(LocalKey::ANCHOR, desired_node(node, kind));
+        locals.insert(LocalKey::ANCHOR, desired_node(node, kind, checker));
     }
     for (name, node) in &config.services {
-        locals.insert(LocalKey::service(name.as_str()), desired_node(node, LocalKind::Application));
+        locals.insert(LocalKey::service(name.as_str()), desired_node(node, LocalKind::Application, checker));
     }
     locals
 }
 
-fn desired_node(node: &NodeConfig, kind: LocalKind) -> DesiredNode {
-    let roles = node.roles.iter().map(|(role, check)| (role.clone(), Arc::new(Role(check.clone())) as _));
+fn desired_node(node: &NodeConfig, kind: LocalKind, checker: &Checker) -> DesiredNode {
+    let roles =
+        node.roles.iter().map(|(role, check)| (role.clone(), Arc::new(Role::new(check, node, checker)) as _));
     DesiredNode {
         name: node.name.clone(),
         kind,
         addresses: node.addresses.clone(),
         attributes: node.attributes.clone(),
         interface: node.local_node().interface,
-        check: ApplicationCheck::of(node).map(|check| Arc::new(check) as _),
+        check: ApplicationCheck::of(node, checker).map(|check| Arc::new(check) as _),
         roles: roles.collect(),
     }
 }
@@ -346,7 +354,8 @@ mod tests {
             let loaded =
                 Config::parse("cluster.toml".as_ref(), &toml::to_string(&config).unwrap(), &|_| None)
                     .unwrap();
-            let desired = ResolvedConfig::new(loaded.config, &mut registry).unwrap().desired;
+            let desired =
+                ResolvedConfig::new(loaded.config, &mut registry, Checker::start().unwrap()).unwrap().desired;
             assert_eq!(desired.connectors[0].lifetime == ConnectionLifetime::Member, expected, "{connect}");
         }
     }
@@ -358,7 +367,7 @@ mod tests {
         let resolve = |mut registry: PluginRegistry| {
             let text = "secret = 'the secret of the tests'\ntopologies.t.strategy = 'authenticated_gossip'";
             let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).unwrap();
-            ResolvedConfig::new(loaded.config, &mut registry).unwrap()
+            ResolvedConfig::new(loaded.config, &mut registry, Checker::start().unwrap()).unwrap()
         };
         let saved = Sources::from([("t".parse().unwrap(), "18a7101dafd2d48a639e6010524b736c".to_owned())]);
 

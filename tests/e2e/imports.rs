@@ -49,7 +49,8 @@ const DAEMON_TRUNK: [&str; 4] = ["config", "resolved", "reload", "host"];
 /// The daemon's leaves, each with the modules of the trunk that start it.
 const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
     ("api", &["host"]),
-    ("check", &["resolved"]),
+    // Each configuration's checks are given to the checker that the host has started.
+    ("check", &["host", "reload", "resolved"]),
     ("cli", &[]),
     ("dns", &["host"]),
     // A reload starts the hooks that were added.

@@ -2,6 +2,7 @@
 
 mod announcement;
 mod checks;
+mod databases;
 mod failure_detector;
 mod local_node;
 mod services;

@@ -1,82 +1,106 @@
-//! Tells what a failed attempt of the health check means, and how to fix it.
+//! What came of an attempt to ask the application, and how to fix a failure.
 
-use std::io::{self, ErrorKind};
+use std::{
+    fmt,
+    io::{self, ErrorKind},
+    time::Instant,
+};
 
 use cluster_core::ReasonCode;
 use cluster_loader::connectors::is_shortage;
-use cluster_sdk::{
-    ConfigDuration,
-    process::{CommandError, CommandFailure},
-};
 use libcluster_engine::CheckFailure;
 
-use super::http::StatusError;
-use crate::{config::CheckConfig, platform};
+/// One run of a check.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    /// When it began, which for a command is once its turn had come.
+    pub(super) began: Instant,
+    pub(super) result: Result<(), AttemptFailure>,
+}
 
-/// Why a single attempt failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AttemptFailure {
-    #[error("no answer within {0}")]
-    Timeout(ConfigDuration),
-    #[error("{0}")]
-    Error(anyhow::Error),
+/// Why an attempt failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct AttemptFailure {
+    pub(super) kind: FailureKind,
+    message: String,
+    /// What the other nodes are told instead of the message, if that may have secrets.
+    announced: Option<String>,
+    help: &'static str,
+}
+
+/// What a failure says about the application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FailureKind {
+    /// Nothing listens at its address, so it isn't running.
+    Refused,
+    /// It may just be busy.
+    Timeout,
+    /// Nothing, because the daemon lacked the resources to ask.
+    Shortage,
+    /// It has given a wrong answer, or can't be reached for another reason.
+    Other,
+}
+
+impl Attempt {
+    pub(super) fn is_refused(&self) -> bool {
+        self.failure_kind() == Some(FailureKind::Refused)
+    }
+
+    pub(super) fn failure_kind(&self) -> Option<FailureKind> {
+        self.result.as_ref().err().map(|failure| failure.kind)
+    }
 }
 
 impl AttemptFailure {
-    pub(super) fn is_refused(&self) -> bool {
-        self.cause::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    pub(super) fn new(kind: FailureKind, message: impl fmt::Display) -> Self {
+        let help = match kind {
+            FailureKind::Refused => {
+                "start the application; it must listen at the address of the check, or on all interfaces"
+            }
+            _ => "check the application's log, or fix its `check`",
+        };
+        Self { kind, message: message.to_string(), announced: None, help }
     }
 
-    /// Whether the daemon lacked the resources to run the check, so that the application isn't to blame.
-    pub(super) fn is_shortage(&self) -> bool {
-        let Self::Error(error) = self else { return false };
-        match self.cause() {
-            Some(CommandError {
-                cause: CommandFailure::Start(cause) | CommandFailure::Io(cause), ..
-            }) => is_shortage(cause),
-            _ => error.chain().find_map(|cause| cause.downcast_ref()).is_some_and(is_shortage),
-        }
+    #[must_use]
+    pub(super) fn with_help(self, help: &'static str) -> Self {
+        Self { help, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn with_announced(self, announced: String) -> Self {
+        Self { announced: Some(announced), ..self }
     }
 
     /// Returns the reason with a suggested fix, and what the other nodes are told.
-    pub(super) fn explain(&self, config: &CheckConfig) -> CheckFailure {
-        let message = format!("its check fails: {self}");
-        // A script may print anything, such as the password in a command that `set -x` shows. Its path may have a variable's value.
-        let announced = match self.cause::<CommandError>().map(|error| &error.cause) {
-            Some(CommandFailure::Failed { status, .. }) => {
-                format!("its check fails: the command failed with {status}")
-            }
-            Some(cause) => format!("its check fails: the command {cause}"),
-            None => message.clone(),
-        };
+    pub(super) fn explain(&self) -> CheckFailure {
         CheckFailure {
-            reason: ReasonCode::CheckFailed.because(message).with_help(self.help(config)),
-            announced,
+            reason: ReasonCode::CheckFailed.because(format!("its check fails: {self}")).with_help(self.help),
+            announced: format!("its check fails: {}", self.announced.as_ref().unwrap_or(&self.message)),
         }
     }
+}
 
-    fn help(&self, config: &CheckConfig) -> &'static str {
-        match self.cause::<StatusError>().map(|it| it.0.as_u16()) {
-            Some(404 | 405 | 410) => "set `check.http` to a path that the application serves",
-            Some(400..500) => {
-                "set the `check.headers` that the application requires, such as host or authorization"
-            }
-            None if self.is_refused() => {
-                "start the application; it must listen at the address of the check, or on all interfaces"
-            }
-            // systemd sets this variable for its services.
-            None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
-                "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
-                 `systemctl is-active UNIT` works there"
-            }
-            _ => "check the application's log, or fix its `check`",
-        }
+impl From<anyhow::Error> for AttemptFailure {
+    /// Keeps the whole chain of errors, because a library's outermost one rarely names the cause.
+    fn from(error: anyhow::Error) -> Self {
+        let kind = match error.chain().find_map(|cause| cause.downcast_ref::<io::Error>()) {
+            Some(cause) if cause.kind() == ErrorKind::ConnectionRefused => FailureKind::Refused,
+            Some(cause) if is_shortage(cause) => FailureKind::Shortage,
+            _ => FailureKind::Other,
+        };
+        Self::new(kind, format_args!("{error:#}"))
     }
+}
 
-    fn cause<E: std::error::Error + Send + Sync + 'static>(&self) -> Option<&E> {
-        match self {
-            Self::Timeout(_) => None,
-            Self::Error(error) => error.downcast_ref(),
-        }
+impl From<io::Error> for AttemptFailure {
+    fn from(error: io::Error) -> Self {
+        anyhow::Error::from(error).into()
+    }
+}
+
+impl fmt::Display for AttemptFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
     }
 }

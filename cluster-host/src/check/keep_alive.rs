@@ -11,9 +11,14 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use tokio::time::{Instant, error::Elapsed, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::http::{HttpCheck, IdleConnection};
+use super::{
+    dial::Dialer,
+    failure::AttemptFailure,
+    http::{HttpCheck, IdleConnection},
+    time_limit::TimeLimit,
+};
 
 /// How far a check may exceed twice its last duration before we blame the idle connection and close it.
 const DELAY_MAX: Duration = Duration::from_millis(50);
@@ -28,7 +33,6 @@ const PAUSE_FACTOR: u32 = 4;
 
 pub(super) struct KeepAlive {
     http: HttpCheck,
-    timeout: Duration,
     connection: Option<IdleConnection>,
     state: KeepAliveState,
     /// The backoff after the next failed trial.
@@ -39,8 +43,7 @@ pub(super) struct KeepAlive {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum KeepAliveState {
-    /// Connections are never kept. `failure_threshold` asks for several failures, so noticing a crash early
-    /// wouldn't fail the check anyway.
+    /// Connections are never kept, because noticing a crash early wouldn't change anything.
     Off,
     /// We don't know whether an idle connection blocks the server: there has been no trial, or the last one
     /// failed. From this time on, a connection is kept for the next trial, whose success leads to `Harmless`.
@@ -51,37 +54,46 @@ enum KeepAliveState {
 }
 
 impl KeepAlive {
-    pub(super) fn new(http: HttpCheck, timeout: Duration, is_enabled: bool) -> Self {
-        let state = if is_enabled { KeepAliveState::Untested(Instant::now()) } else { KeepAliveState::Off };
-        Self { http, timeout, connection: None, state, pause: PAUSE_MIN, duration: Duration::ZERO }
+    pub(super) fn new(http: HttpCheck) -> Self {
+        Self {
+            http,
+            connection: None,
+            state: KeepAliveState::Off,
+            pause: PAUSE_MIN,
+            duration: Duration::ZERO,
+        }
     }
 
-    /// Runs the check, and returns its result or a timeout. Time during which the idle connection may have
-    /// blocked it doesn't count toward the timeout.
-    pub(super) async fn check(&mut self) -> Result<anyhow::Result<()>, Elapsed> {
+    /// Starts to keep connections.
+    pub(super) fn enable(&mut self) {
+        self.state = KeepAliveState::Untested(Instant::now());
+    }
+
+    /// Runs the check. Time during which the idle connection may have blocked it doesn't count toward the timeout.
+    pub(super) async fn check(&mut self, dialer: &Dialer, limit: TimeLimit) -> Result<(), AttemptFailure> {
         let keeps = match self.state {
             KeepAliveState::Off => false,
             KeepAliveState::Untested(from) => from <= Instant::now(),
             KeepAliveState::Harmless => true,
         };
         // On the heap, the request's state takes no memory between checks.
-        let mut request = Box::pin(self.http.get(keeps));
+        let mut request = Box::pin(self.http.get(dialer, keeps));
         let mut started = Instant::now();
 
         // The trial: does the server answer promptly while the previous connection is still open?
         let mut early = None;
         let mut is_harmless = None;
         if let Some(mut previous) = self.connection.take() {
-            early = timeout(self.timeout.min(2 * self.duration + DELAY_MAX), &mut request).await.ok();
+            early = timeout(limit.timeout.get().min(2 * self.duration + DELAY_MAX), &mut request).await.ok();
             is_harmless = Some(matches!(early, Some(Ok(_))) && previous.closed().now_or_never().is_none());
         }
 
         // The previous connection is closed by now, so a blocked request gets its full timeout.
         let result = if let Some(result) = early {
-            Ok(result)
+            result
         } else {
             started = Instant::now();
-            timeout(self.timeout, request).await
+            limit.run(request).await
         };
         self.duration = started.elapsed();
 
@@ -94,15 +106,16 @@ impl KeepAlive {
             None => {}
         }
 
-        let connection = result?;
-        Ok(connection.map(|idle| self.connection = if is_harmless == Some(false) { None } else { idle }))
+        let idle = result?;
+        self.connection = if is_harmless == Some(false) { None } else { idle };
+        Ok(())
     }
 
     /// Runs the trial right away if the last check kept a connection for it. A failure doesn't count as a
     /// failed check.
-    pub(super) async fn verify(&mut self) {
+    pub(super) async fn verify(&mut self, dialer: &Dialer, limit: TimeLimit) {
         if self.connection.is_some() && self.state != KeepAliveState::Harmless {
-            drop(self.check().await);
+            drop(self.check(dialer, limit).await);
         }
     }
 

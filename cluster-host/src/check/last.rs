@@ -5,12 +5,10 @@ use std::time::Duration;
 use tokio::time::{interval, sleep, timeout};
 
 use super::{
-    failure::AttemptFailure,
-    http::{HttpCheck, Question},
-    once::check_once,
+    failure::FailureKind,
+    probe::Probe,
     streak::{RETRY_INTERVAL, Streak},
 };
-use crate::config::CheckConfig;
 
 /// The delay before the first attempt. An application that is signaled together with the daemon needs a moment to close
 /// its port.
@@ -23,30 +21,24 @@ const TIME_MAX: Duration = Duration::from_millis(2_100);
 const ATTEMPTS_MAX: u32 = 10;
 
 /// Returns whether the node may stay. `earlier` has the failures of the regular checks.
-pub(super) async fn passes(config: &CheckConfig, earlier: Streak) -> bool {
+pub(super) async fn passes(probe: Probe, earlier: Streak) -> bool {
     sleep(DELAY).await;
-    let result = timeout(TIME_MAX, repeat(config, earlier)).await.ok().flatten();
+    let result = timeout(TIME_MAX, repeat(probe, earlier)).await.ok().flatten();
     // Without a new result, the earlier one stands.
     result.unwrap_or_else(|| !earlier.is_failing())
 }
 
 /// Checks until there is a result. Returns `None` if the daemon lacks the resources for that.
-async fn repeat(config: &CheckConfig, mut streak: Streak) -> Option<bool> {
-    let mut http = HttpCheck::new(config, Question::Health);
+async fn repeat(mut probe: Probe, mut streak: Streak) -> Option<bool> {
     let mut ticks = interval(RETRY_INTERVAL);
 
     for _ in 0..ATTEMPTS_MAX {
         ticks.tick().await;
-        let failure = match timeout(config.timeout.get(), check_once(config, http.as_mut())).await {
-            Ok(Ok(())) => return Some(true),
-            Ok(Err(error)) => AttemptFailure::Error(error),
-            Err(_elapsed) => AttemptFailure::Timeout(config.timeout),
-        };
-        if failure.is_shortage() {
-            return None;
+        match probe.attempt().await.failure_kind() {
+            None => return Some(true),
+            Some(FailureKind::Shortage) => return None,
+            Some(kind) => streak.add_failure(kind),
         }
-
-        streak.add(&Err(failure));
         if streak.is_failing() {
             break;
         }

@@ -1,13 +1,15 @@
 //! Finds the sockets that an application listens on. New ones show that it has restarted.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
 };
 
+use super::blocking::BlockingCall;
 use crate::{
     config::NodeConfig,
-    net::{InterfaceAddress, Locality, is_loopback_host},
+    net::{InterfaceAddress, Locality, host_and_port, is_loopback_host},
     platform,
 };
 
@@ -18,18 +20,49 @@ pub(super) struct ApplicationPort {
     port: u16,
 }
 
+/// All of the machine's listening sockets at one time.
+#[derive(Debug, Default)]
+pub(super) struct Listeners {
+    /// For each port, the sockets' inodes and the addresses that they're bound to.
+    sockets: BTreeMap<u16, Vec<(u64, IpAddr)>>,
+    machine: Vec<InterfaceAddress>,
+}
+
+impl Listeners {
+    /// Asks the kernel, which takes milliseconds.
+    pub(super) fn read() -> Self {
+        let mut sockets = BTreeMap::<_, Vec<_>>::new();
+        for (inode, address) in platform::listening_sockets() {
+            sockets.entry(address.port()).or_default().push((inode, address.ip()));
+        }
+        Self { sockets, machine: InterfaceAddress::all() }
+    }
+}
+
 impl ApplicationPort {
-    /// Returns a node's port, if it has one.
-    pub(super) fn of(node: &NodeConfig) -> Option<Self> {
-        Some(Self { hosts: node.application_hosts(), port: node.application_port()? })
+    /// Returns the address that a node's check connects to, or else the node's first port.
+    pub(super) fn of(node: &NodeConfig, checked: Option<&(String, u16)>) -> Option<Self> {
+        if let Some((host, port)) = checked {
+            return Some(Self { hosts: vec![host.clone()], port: *port });
+        }
+
+        let port = host_and_port(node.announced_address()?).1?;
+        let announced = node.addresses.iter().map(|address| host_and_port(address));
+        let hosts =
+            announced.filter(|(_, its_port)| *its_port == Some(port)).map(|(host, _)| host.to_owned());
+        Some(Self { hosts: hosts.collect(), port })
+    }
+
+    /// Returns the application's sockets, from a scan that other checks may share.
+    pub(super) async fn scan(&self, scans: &mut BlockingCall<Arc<Listeners>>) -> BTreeSet<u64> {
+        self.sockets(&scans.fresh(|| Ok(Arc::new(Listeners::read()))).await.unwrap_or_default())
     }
 
     /// Returns the inodes of the sockets that may be the application's.
-    pub(super) fn sockets(&self) -> BTreeSet<u64> {
-        let machine = InterfaceAddress::all();
-        let mut sockets = platform::listening_sockets(self.port);
-        sockets.retain(|_, bound| self.hosts.iter().any(|host| may_serve(*bound, host, &machine)));
-        sockets.into_keys().collect()
+    pub(super) fn sockets(&self, Listeners { sockets, machine }: &Listeners) -> BTreeSet<u64> {
+        let at_port = sockets.get(&self.port).into_iter().flatten();
+        let own = at_port.filter(|(_, bound)| self.hosts.iter().any(|host| may_serve(*bound, host, machine)));
+        own.map(|(inode, _)| *inode).collect()
     }
 }
 

@@ -1,18 +1,28 @@
 //! Runs checks against real commands and sockets, and looks at what they tell the engine.
 
+mod commands;
+mod grpc;
+mod http;
+
 use std::{
     fs,
     path::PathBuf,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
+use libcluster_engine::{Application, CheckEvent, CheckResult, HealthCheck as _};
 use tempfile::TempDir;
 use test_support::{
     DEADLINE, free_port, listen,
     server::{Reply, Server},
 };
+use tokio::{
+    sync::{mpsc, watch},
+    time::timeout,
+};
 
 use super::*;
+use crate::config::NodeConfig;
 
 /// A check that is running, as the engine sees it.
 struct Running {
@@ -29,7 +39,10 @@ struct Command {
 impl Running {
     /// Starts the check of a node with these options.
     fn start(options: &str, has_passed: bool) -> Self {
-        let check = check_of(options);
+        Self::of(check_of(options), has_passed)
+    }
+
+    fn of(check: ApplicationCheck, has_passed: bool) -> Self {
         let application = watch::Sender::new(Application { has_passed, draining: None, sockets: [].into() });
         let (sender, events) = mpsc::channel(1);
         tokio::spawn(check.run(application.subscribe(), sender));
@@ -45,6 +58,14 @@ impl Running {
 
     async fn next(&mut self) -> CheckEvent {
         timeout(DEADLINE, self.events.recv()).await.unwrap().unwrap()
+    }
+
+    async fn next_result(&mut self) -> CheckResult {
+        loop {
+            if let CheckEvent::Result(result) = self.next().await {
+                return result;
+            }
+        }
     }
 
     /// Waits until the check passes or fails, and returns whether the application was reported to exit before that.
@@ -86,7 +107,19 @@ impl Command {
 }
 
 fn check_of(options: &str) -> ApplicationCheck {
-    ApplicationCheck::of(&toml::from_str(&format!("name = 'web@127.0.0.1'\n{options}")).unwrap()).unwrap()
+    ApplicationCheck::of(&node_with(options), &Checker::start().unwrap()).unwrap()
+}
+
+fn node_with(options: &str) -> NodeConfig {
+    toml::from_str(&format!("name = 'web@127.0.0.1'\n{options}")).unwrap()
+}
+
+/// Returns a check's first result: `passes`, or the reason with its fix.
+async fn outcome(options: &str) -> String {
+    match Running::start(&format!("check.timeout = '1m'\n{options}"), false).next_result().await {
+        Ok(()) => "passes".to_owned(),
+        Err(failure) => crate::text::with_help(&failure.reason),
+    }
 }
 
 /// Starts a server that answers the first requests with 503.
@@ -108,11 +141,7 @@ async fn at_a_start_a_failed_check_is_repeated_at_once_up_to_the_threshold() {
     for (has_passed, failures, expected) in [(true, 2, true), (true, 3, false), (false, 1, false)] {
         let server = failing_server(failures);
         let mut running = Running::start(&tolerant(&server), has_passed);
-        let first = loop {
-            if let CheckEvent::Result(result) = running.next().await {
-                break result;
-            }
-        };
+        let first = running.next_result().await;
         assert_eq!(first.is_ok(), expected, "{failures} failures, has passed: {has_passed}");
     }
 }
@@ -137,7 +166,6 @@ async fn at_a_stop_a_closed_port_makes_the_node_leave_however_high_the_threshold
 async fn at_a_stop_the_earlier_result_stands_if_the_check_is_too_slow() {
     let slow = "check = { exec = ['sleep', '60'], timeout = '1m' }";
     let (passing, failing) = (Running::start(slow, true), Running::start(slow, false));
-    tokio::task::yield_now().await;
 
     let results = tokio::join!(passing.check.passes_last_check(), failing.check.passes_last_check());
     assert_eq!(results, (true, false));
@@ -196,4 +224,36 @@ fn the_sockets_are_those_at_the_checks_address_or_else_at_the_announced_ones() {
     ] {
         assert_eq!(check_of(&options).listening_sockets().unwrap().len(), expected, "{options}");
     }
+}
+
+#[tokio::test]
+async fn a_tcp_check_without_an_address_connects_to_the_announced_one() {
+    let port = free_port();
+    let _listener = listen(port);
+    let options = |host| format!("addresses = ['web.invalid', '{host}:{port}']\ncheck.tcp = true");
+
+    assert_eq!(outcome(&options("127.0.0.1")).await, "passes");
+    assert_eq!(outcome(&options("localhost")).await, "passes");
+    let closed = format!("addresses = ['127.0.0.1:{}']\ncheck.tcp = true", free_port());
+    assert!(outcome(&closed).await.contains("Connection refused"));
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn a_scan_from_before_a_drain_is_not_taken_for_a_restart() {
+    let (checker, command, port) = (Checker::start().unwrap(), Command::new(), free_port());
+    let node = node_with(&format!("addresses = ['127.0.0.1:{port}']\n{}", command.options()));
+    let earlier_run = listen(port);
+    let mut running = Running::of(ApplicationCheck::of(&node, &checker).unwrap(), true);
+    running.wait_result(true).await;
+
+    // Another drained service has the sockets scanned, just before this one restarts and is drained.
+    let mut scans = checker.socket_scans();
+    scans.fresh(|| Ok(sockets::Listeners::read().into())).await.unwrap();
+    drop(earlier_run);
+    test_support::wait_until("the exit", || running.check.listening_sockets().unwrap().is_empty());
+    let _listener = listen(port);
+    running.drain();
+
+    assert!(!command.fail_for_a_while(&mut running).await);
 }

@@ -20,10 +20,13 @@ use super::problems::Problems;
 /// Anything shorter would only add load.
 const TIME_MIN: Duration = Duration::from_millis(10);
 const TIME_MAX: Duration = Duration::from_hours(1);
+/// How many checks in a row must pass before a node gains a role. With fewer, it could gain one before the old holder has
+/// given it up.
+pub(crate) const ROLE_PASSES_MIN: u32 = 2;
 const HEADERS_RESERVED: [HeaderName; 3] =
     [header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
 
-/// The application's health check: one of `http`, `tcp` and `exec`. The node is `up` only while it passes.
+/// The application's health check: one of `http`, `tcp`, `grpc` and `exec`. The node is `up` only while it passes.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct CheckConfig {
@@ -37,8 +40,11 @@ pub(crate) struct CheckConfig {
     pub(crate) ca_file: Option<PathBuf>,
     /// Accept any certificate.
     pub(crate) tls_skip_verify: bool,
-    /// Address that must accept a connection.
-    pub(crate) tcp: Option<String>,
+    /// Address that must accept a connection, or `true` for the announced address.
+    pub(crate) tcp: Option<FlagOrText>,
+    /// Ask the announced address by gRPC's health protocol, without TLS: `true` for the whole server, or the name of
+    /// a gRPC service.
+    pub(crate) grpc: Option<FlagOrText>,
     /// Program and arguments, run without a shell. Exit code 0 passes.
     #[schemars(extend("format" = "command"))]
     pub(crate) exec: Option<Vec<String>>,
@@ -48,9 +54,20 @@ pub(crate) struct CheckConfig {
     pub(crate) interval: ConfigDuration,
     /// Time limit. Raise it for a busy application.
     pub(crate) timeout: ConfigDuration,
-    /// Consecutive failures before the node is `down`; one success restores it. Default: two, or one refused
-    /// connection.
+    /// Consecutive failures before the node is `down`. Default: two, or one refused connection.
     pub(crate) failure_threshold: Option<NonZeroU32>,
+    /// Consecutive passes before a node that is `down` comes up. Raise it to keep a flapping instance out. Default:
+    /// one, or two for a role.
+    pub(crate) success_threshold: Option<NonZeroU32>,
+}
+
+/// An option that is either switched on or off, or given a value.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected true or a string")]
+#[schemars(inline)]
+pub(crate) enum FlagOrText {
+    Flag(bool),
+    Text(String),
 }
 
 impl Default for CheckConfig {
@@ -61,11 +78,13 @@ impl Default for CheckConfig {
             ca_file: None,
             tls_skip_verify: false,
             tcp: None,
+            grpc: None,
             exec: None,
             pass_env: Vec::new(),
             interval: ConfigDuration::from_secs(1),
             timeout: ConfigDuration::from_secs(1),
             failure_threshold: None,
+            success_threshold: None,
         }
     }
 }
@@ -82,24 +101,55 @@ impl CheckConfig {
         (matches!(url.scheme(), "http" | "https") && !has_password && url.port() != Some(0)).then_some(url)
     }
 
-    /// Returns the port that `http` or `tcp` connects to.
-    pub(super) fn port(&self) -> Option<u16> {
-        self.url().and_then(|url| url.port_or_known_default()).or_else(|| host_and_port(self.tcp.as_ref()?).1)
+    /// Returns the service that `grpc` asks about. An empty name stands for the whole server.
+    pub(crate) fn grpc_service(&self) -> Option<&str> {
+        match self.grpc.as_ref()? {
+            FlagOrText::Flag(is_on) => is_on.then_some(""),
+            FlagOrText::Text(service) => Some(service),
+        }
     }
 
-    /// Returns the host that `http` or `tcp` connects to. An IPv6 address has no brackets.
-    pub(super) fn host(&self) -> Option<String> {
-        match self.url() {
-            Some(url) => Some(url.host_str()?.trim_matches(['[', ']']).to_owned()),
-            None => Some(host_and_port(self.tcp.as_ref()?).0.to_owned()),
+    /// Returns the host and port that the check connects to, given the node's announced address. An IPv6 address has no
+    /// brackets.
+    pub(crate) fn address(&self, announced: Option<&str>) -> Option<(String, u16)> {
+        if let Some(url) = self.url() {
+            return Some((url.host_str()?.trim_matches(['[', ']']).to_owned(), url.port_or_known_default()?));
+        }
+        let address = match &self.tcp {
+            Some(FlagOrText::Text(address)) => address,
+            _ if self.announced_key().is_some() => announced?,
+            _ => return None,
+        };
+        let (host, port) = host_and_port(address);
+        Some((host.to_owned(), port?))
+    }
+
+    /// Returns the option that has the check connect to the announced address.
+    fn announced_key(&self) -> Option<&'static str> {
+        if self.tcp == Some(FlagOrText::Flag(true)) {
+            return Some("tcp");
+        }
+        self.grpc_service().and(Some("grpc"))
+    }
+
+    /// Like [`Self::validate`], for a role's check.
+    pub(super) fn validate_for_role(&self, announced: Option<&str>, errors: &mut Problems) {
+        self.validate(announced, errors);
+        if self.success_threshold.is_some_and(|passes| passes.get() < ROLE_PASSES_MIN) {
+            errors.add_with_help(
+                "success_threshold",
+                "would let two nodes have the role during a failover",
+                "write 2 or more",
+            );
         }
     }
 
     /// Adds the errors that the types don't rule out, with keys relative to the check.
-    pub(super) fn validate(&self, errors: &mut Problems) {
-        let kinds = [self.http.is_some(), self.tcp.is_some(), self.exec.is_some()];
+    pub(super) fn validate(&self, announced: Option<&str>, errors: &mut Problems) {
+        let has_tcp = self.tcp.as_ref().is_some_and(|tcp| *tcp != FlagOrText::Flag(false));
+        let kinds = [self.http.is_some(), has_tcp, self.grpc_service().is_some(), self.exec.is_some()];
         if kinds.into_iter().filter(|is_set| *is_set).count() != 1 {
-            errors.add("", "set exactly one of `http`, `tcp` and `exec`");
+            errors.add("", "set exactly one of `http`, `tcp`, `grpc` and `exec`");
         }
 
         if self.http.is_none() && !self.headers.is_empty() {
@@ -137,8 +187,19 @@ impl CheckConfig {
             }
         }
 
-        if !self.tcp.as_deref().is_none_or(has_port) {
-            errors.add("tcp", "is not an address such as 127.0.0.1:8080");
+        if let (Some(key), None) = (self.announced_key(), announced) {
+            errors.add_with_help(key, "needs the announced address, but the node has no port", "set `port`");
+        }
+        if matches!(&self.tcp, Some(FlagOrText::Text(address)) if !has_port(address)) {
+            errors.add("tcp", "is not `true`, or an address such as 127.0.0.1:8080");
+        }
+        // Consul's `grpc` is an address.
+        if self.grpc_service().is_some_and(|service| service.contains(':')) {
+            errors.add_with_help(
+                "grpc",
+                "is an address, but the check always goes to the announced one",
+                "write `true`, or only the name of the gRPC service",
+            );
         }
         if self.exec.as_ref().is_some_and(Vec::is_empty) {
             errors.add("exec", "is empty; write the program and its arguments");

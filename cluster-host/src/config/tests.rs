@@ -1,3 +1,4 @@
+mod checks;
 mod files;
 mod hooks;
 mod seeds;

@@ -8,6 +8,7 @@ mod holds;
 mod lookups;
 mod network;
 mod paths;
+mod role_leases;
 mod socket;
 mod streams;
 

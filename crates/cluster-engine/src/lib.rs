@@ -68,7 +68,7 @@ pub use self::{
     requested_services::RequestedServices,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},
-    roles::{RoleCheck, RoleChecks, RoleResult},
+    roles::{RoleCheck, RoleChecks, RoleReport, RoleResult},
     running::Engine,
     runtime_thread::RuntimeThread,
     status::TopologyStats,

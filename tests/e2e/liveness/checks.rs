@@ -13,15 +13,15 @@ use std::{
 };
 
 use test_support::{
-    free_port,
+    Process, free_port,
     http::Client,
     now,
     server::{Authority, Reply, Server},
-    wait_for, wait_until, write_file,
+    tied, wait_for, wait_until, write_file,
 };
 
 use crate::harness::{
-    host::{Host, Launch, Plugins, private_directory},
+    host::{Host, Launch, Plugins, children, copy, private_directory},
     kind::Kind,
 };
 
@@ -204,8 +204,8 @@ fn the_processes_of_a_command_end_with_the_daemon() {
         let checked = Checked::start(kind, &format!("exec = [\"sh\", \"-c\", {script:?}]"));
         let ids =
             wait_for("the command", || fs::read_to_string(&file).ok().filter(|ids| ids.ends_with('\n')));
-        // The daemon answers only after it has started all processes of the command.
-        checked.host.members();
+        // The watchdog is the daemon's second child, and starts just after the command.
+        wait_until("the watchdog", || children(&checked.host).len() == 2);
         checked.host.kill();
         // A process that has ended has no command line, also before it is reaped.
         let runs = |id: &str| {
@@ -213,4 +213,36 @@ fn the_processes_of_a_command_end_with_the_daemon() {
         };
         wait_until("the end of the command", || !ids.split_whitespace().any(runs));
     });
+}
+
+/// A lease makes `open` block, as a network file system that hangs does.
+#[test]
+#[ignore = "make test-long"]
+fn long_a_program_that_is_slow_to_open_only_fails_its_own_check() {
+    let (plugins, directory) = (Plugins::with(&[]), private_directory());
+    let program = directory.path().join("check");
+    copy(Path::new("/bin/true"), &program);
+    let script = "import fcntl, signal, sys\n\
+                  signal.signal(signal.SIGIO, signal.SIG_IGN)\n\
+                  file = open(sys.argv[1])\n\
+                  fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)\n\
+                  print('leased', file=sys.stderr, flush=True)\n\
+                  signal.pause()";
+    let lease = Process::start(tied("python3").args(["-c", script]).arg(&program));
+    lease.wait_line("leased");
+
+    let runs = directory.path().join("runs");
+    let config = Kind::Service("app").config(&format!(
+        "[node]\nname = '{NODE}'\ncheck = {{ exec = ['sh', '-c', 'echo >> $0', {runs:?}], interval = '20ms', timeout = '1m' }}\n\
+         [services.stuck]\nname = 'stuck@127.0.0.1'\ncheck = {{ exec = [{program:?}], interval = '10ms', timeout = '10ms' }}"
+    ));
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_line("no answer within 10ms");
+    let threads = host.threads();
+
+    let count = || fs::read(&runs).map_or(0, |bytes| bytes.len());
+    let before = count();
+    wait_until("further checks", || count() > before + 50);
+    assert_eq!(host.view().state(NODE), Some("up"));
+    assert!(host.threads() < threads + 10, "each attempt has taken a thread");
 }

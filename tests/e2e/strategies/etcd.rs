@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use test_support::{Process, free_port, now, tied};
 
 use super::registry::{Cluster, OUTAGE, Store, outage, start, start_observer, two_processes_with_one_name};
-use crate::harness::host::{ETCD, Plugins};
+use crate::harness::host::{ETCD, Host, Launch, Plugins};
 
 struct Etcd {
     directory: TempDir,
@@ -137,4 +137,23 @@ fn real_a_full_etcd_is_an_outage_and_not_an_empty_cluster() {
     let value = "x".repeat(100_000);
     test_support::wait_until("the quota", || !etcd.try_run(&["put", "filler", &value]).status.success());
     start_observer(&plugins, &etcd.config()).wait_health("t", "degraded", &["NOSPACE"]);
+}
+
+/// etcd serves the health protocol through grpc-go, which shares no code with our client.
+#[test]
+#[ignore = "make lab SUITE=servers"]
+fn real_a_grpc_check_follows_the_server() {
+    let (mut etcd, plugins) = (Etcd::start(), Plugins::with(&[]));
+    let address = etcd.url.replace("http://", "");
+    let config = format!("[node]\nname = 'etcd@127.0.0.1'\naddresses = ['{address}']\ncheck.grpc = true");
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    let wait_state = |state| host.wait(state, |view| view.state("etcd@127.0.0.1") == Some(state));
+
+    wait_state("up");
+    for fault in [Etcd::freeze, Etcd::kill] {
+        fault(&mut etcd);
+        wait_state("down");
+        etcd.resume();
+        wait_state("up");
+    }
 }

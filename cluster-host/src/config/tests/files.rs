@@ -4,7 +4,7 @@ use std::fs;
 
 use super::super::services::NothingRuns;
 use super::*;
-use crate::resolved::ResolvedConfig;
+use crate::{check::Checker, resolved::ResolvedConfig};
 
 fn registry() -> PluginRegistry {
     let plugins = [strategy_basic::plugin(), strategy_gossip::plugin(), cluster_loader::connectors::plugin()];
@@ -25,7 +25,7 @@ fn errors(text: &str) -> String {
 
 fn resolve(file: &str, text: &str) -> ResolvedConfig {
     let config = Config::parse(Path::new(file), text, &|_| None).unwrap().config;
-    ResolvedConfig::new(config, &mut registry()).unwrap()
+    ResolvedConfig::new(config, &mut registry(), Checker::start().unwrap()).unwrap()
 }
 
 const RELATIVE: &str = r#"

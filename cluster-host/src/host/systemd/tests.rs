@@ -10,7 +10,7 @@ use cluster_core::{MemberState, TopologyName, TopologyStatus};
 use cluster_loader::PluginRegistry;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use libcluster_engine::{
-    DesiredNode, DesiredState, EngineBuilder, EventWriter, Identity, RoleCheck, RoleResult,
+    DesiredNode, DesiredState, EngineBuilder, EventWriter, Identity, RoleCheck, RoleReport,
 };
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
@@ -150,7 +150,7 @@ impl RoleCheck for Blockade {
         Identity::new(())
     }
 
-    fn run(&self, _: String, _: bool, _: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()> {
+    fn run(&self, _: String, _: bool, _: mpsc::Sender<RoleReport>) -> BoxFuture<'static, ()> {
         // The engine restarts its role checks after a long pause, and only the first one may block.
         let mut barrier = None;
         self.1.call_once(|| barrier = Some(Arc::clone(&self.0)));

@@ -13,10 +13,12 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use super::role_leases::RoleLeases;
 use crate::{
     check::{Application, CheckEvent, HealthCheck},
+    clock,
     controller::Input,
-    roles::{RoleChecks, RoleResult},
+    roles::{RoleChecks, RoleReport},
 };
 
 /// How often to check whether the daemon was paused, and also how late that timer must fire to count as a
@@ -34,7 +36,8 @@ pub(super) struct Checkers {
 /// The running role checks.
 #[derive(Debug, Default)]
 pub(super) struct RoleCheckers {
-    tasks: NodeTasks<RoleResult>,
+    tasks: NodeTasks<RoleReport>,
+    leases: RoleLeases,
     /// `None` while there are no roles.
     watchdog_at: Option<Instant>,
 }
@@ -79,6 +82,7 @@ impl Checkers {
 impl RoleCheckers {
     /// Replaces a node's checks. For a role that has been `active` so far, a single pass is enough to keep it.
     pub(super) fn start(&mut self, key: LocalKey, checks: &RoleChecks, active: &BTreeSet<String>) {
+        self.leases.restart(&key, checks);
         if checks.is_empty() {
             self.tasks.running.remove(&key);
         } else {
@@ -95,20 +99,25 @@ impl RoleCheckers {
         self.watchdog_at = (!self.tasks.running.is_empty()).then_some(watchdog_at);
     }
 
-    /// Waits for a result, or for a pause to be noticed. Returns `None` at once if there are no roles. Cancel safe.
+    /// Waits for a role to change, or for a pause to be noticed. Returns `None` at once if there are no roles. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Input<'static>> {
         loop {
             let watchdog_at = self.watchdog_at?;
             // The watchdog goes first, because a result that was queued before a pause is stale.
-            tokio::select! {
+            let change = tokio::select! {
                 biased;
-                () = sleep_until(watchdog_at) => {}
-                result = self.tasks.next() => return result.map(|(key, result)| Input::Role(key, result)),
-            }
-            let is_late = watchdog_at.elapsed() >= WATCHDOG_INTERVAL;
-            self.watchdog_at = Some(Instant::now() + WATCHDOG_INTERVAL);
-            if is_late {
-                return Some(Input::Paused);
+                () = sleep_until(watchdog_at) => {
+                    self.watchdog_at = Some(Instant::now() + WATCHDOG_INTERVAL);
+                    if watchdog_at.elapsed() >= WATCHDOG_INTERVAL {
+                        return Some(Input::Paused);
+                    }
+                    None
+                }
+                Some((key, report)) = self.tasks.next() => self.leases.handle_report(key, report, clock::now().instant),
+                () = clock::sleep_until(self.leases.poll_timeout()) => self.leases.poll_expired(clock::now().instant),
+            };
+            if let Some((key, result)) = change {
+                return Some(Input::Role(key, result));
             }
         }
     }

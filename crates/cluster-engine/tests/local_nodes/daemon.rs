@@ -13,7 +13,7 @@ use cluster_types::Secret;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
     Application, CheckEvent, CheckFailure, DesiredNode, DesiredState, DetectorOptions, HealthCheck, Holds,
-    Identity, RoleCheck, RoleResult, SavedNode, StartError, Stop, clock,
+    Identity, RoleCheck, RoleReport, SavedNode, StartError, Stop, clock,
     controller::{Command, Controller, Earlier, Input, NodeStart, OpenPort, Output, Start},
     limits::{PORT_DEFAULT, TIMEOUT_DEFAULT},
     net::Interfaces,
@@ -260,7 +260,7 @@ impl RoleCheck for Check {
         Identity::new(())
     }
 
-    fn run(&self, _: String, _: bool, _: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()> {
+    fn run(&self, _: String, _: bool, _: mpsc::Sender<RoleReport>) -> BoxFuture<'static, ()> {
         panic!("the controller runs no check itself")
     }
 }
