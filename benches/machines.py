@@ -36,6 +36,7 @@ FIRST_PORT = 9000
 CONSUL_SERVERS = 3
 TRIALS = 5
 SETTLE_SECONDS = 20
+DRAIN_SETTLE_SECONDS = 3
 # Clusters up to this size run at once, and so under the same conditions. Larger ones would overload two cores.
 SHARING_MACHINES_MAX = 5
 # The service whose files are saved while the cluster runs.
@@ -87,7 +88,7 @@ class Result:
 SHAPES = {
     "5x1": Shape(5, 1, dict(start_packets=70, memory=3, cpu=2.5)),
     "5x10": Shape(5, 10, dict(start_packets=75, memory=3.5, cpu=4)),
-    "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15)),
+    "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15, drained_cpu=20)),
     "100x10": Shape(100, 10, dict(start_packets=1_100, memory=10, cpu=5)),
 }
 COMMON_GOALS = dict(processes=1, packets=5, save=1, power_loss=1.5)
@@ -96,6 +97,7 @@ ROWS = {
     "processes": ("Processes", "{:.0f}"),
     "memory": ("Anonymous memory", "{:.1f} MiB"),
     "cpu": ("CPU time per second", "{:.1f} ms"),
+    "drained_cpu": ("The same with all services drained", "{:.1f} ms"),
     "checks": ("Health checks per second", "{:.1f}"),
     "packets": ("Packets sent per second", "{:.1f}"),
     "start_packets": ("Cold start: packets sent", "{:,.0f}"),
@@ -140,7 +142,7 @@ def measure(setup: str, shape: Shape, options: argparse.Namespace) -> Result:
     figures: Figures = {}
     with SETUPS[setup](shape, options) as site:
         try:
-            for step in (cold_start, rest, changes):
+            for step in (cold_start, rest, drained, changes):
                 for name, values in step(site):
                     figures[name] = values
                 load = f"load average {os.getloadavg()[0]:.1f}"
@@ -185,6 +187,24 @@ def rest(site: "Site") -> Iterator[tuple[str, list[float]]]:
     for prefix, processes in groups.items():
         yield prefix + "memory", [memory_of(processes)["unreclaimable_mib"] / len(processes)]
     yield "processes", [count_processes(groups[""]) / site.shape.machines]
+
+
+def drained(site: "Site") -> Iterator[tuple[str, list[float]]]:
+    """A daemon watches the sockets of each drained service, to notice its restart. Consul has no such state."""
+    if site.shape.machines > SHARING_MACHINES_MAX:
+        return
+    if not isinstance(site, Daemons):
+        # The other clusters stay at rest meanwhile, so that the conditions stay the same.
+        time.sleep(DRAIN_SETTLE_SECONDS + site.options.rest_seconds)
+        return
+
+    site.drain(True)
+    time.sleep(DRAIN_SETTLE_SECONDS)
+    before, began = mean(map(cpu_seconds, site.agents.values())), now()
+    time.sleep(site.options.rest_seconds)
+    yield "drained_cpu", [1000 * (mean(map(cpu_seconds, site.agents.values())) - before) / (now() - began)]
+    site.drain(False)
+    site.wait_for_services(site.machines, site.shape.machines * site.shape.services)
 
 
 def changes(site: "Site") -> Iterator[tuple[str, list[float]]]:
@@ -339,6 +359,11 @@ class Daemons(Site):
     def wait_for_services(self, machines: Sequence[int], instances: int) -> None:
         for machine in machines:
             self.wait_until(f"{instances:,} instances", lambda: self.count_instances(machine) == instances)
+
+    def drain(self, is_draining: bool) -> None:
+        for machine in self.machines:
+            for name in self.ports:
+                request(self.api(machine), f"/v1/node?instance={name}", {"draining": is_draining}, "PATCH")
 
     def count_instances(self, machine: int) -> int:
         services = self.get(machine, "/v1/services")["services"]

@@ -8,6 +8,7 @@ import os
 import random
 import re
 import statistics
+import subprocess
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
@@ -16,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
+from benches.machines import APPLICATION, FIRST_PORT, requests_served
 from tests.lab import ROOT
 from tests.lab.clients import request
 from tests.lab.clock import now
@@ -29,6 +31,7 @@ OUTAGE_SECONDS = 10
 RECOVERY_SECONDS = 50
 SHORT_OUTAGE_SECONDS = 0.3
 DRAIN_SECONDS_MAX = 30
+COLD_START_SECONDS = 90
 # All addresses are local, so a TCP packet's source doesn't show who sent it. Each daemon's group does.
 FIRST_GROUP = 20_000
 
@@ -106,6 +109,21 @@ def mass_join(cluster, millicores):
     return {"seconds": cluster.watch(RECOVERY_SECONDS), "false_reports": len(cluster.downs)}
 
 
+def cold_start(cluster: "ThrottledCluster", size: int, services: int, millicores: int) -> dict[str, float]:
+    """Starts daemons with checked services all at once. They share one quota, which their application isn't part of."""
+    ports = range(FIRST_PORT, FIRST_PORT + services)
+    pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+    requests_served(cluster.spawn([sys.executable, "-c", APPLICATION, *map(str, ports)], **pipes))
+
+    cluster.ports = ports
+    cluster.set_quota("", millicores)
+    began = now()
+    for _ in range(size):
+        cluster.start(None)
+    launch = now() - began
+    return {"seconds": launch + cluster.watch(COLD_START_SECONDS), "false_reports": len(cluster.downs)}
+
+
 def lost_drains(cluster, size):
     """Drains one node while it can't send, and then three while another node can't receive."""
     cluster.grow(size)
@@ -132,6 +150,11 @@ SCENARIOS = {
         {"false_reports": 0},
     ),
     "join": ("30 join 30, with 10 millicores", partial(mass_join, millicores=10), {"false_reports": 0}),
+    "cold-start": (
+        "24 with ten checked services each start, sharing 180 millicores",
+        partial(cold_start, size=24, services=10, millicores=180),
+        {"false_reports": 0},
+    ),
     "drain-48": ("Drains during a 0.3 s outage, among 48", partial(lost_drains, size=48), {"seconds": 1.5}),
     "drain-96": ("The same among 96", partial(lost_drains, size=96), {"seconds": 1.5}),
 }
@@ -173,7 +196,9 @@ class ThrottledCluster(Cluster):
         self.nodes = []
         self.processes = []
         self.logs = []
-        # For each node, the other nodes that it shows as up.
+        # The ports of the checked services that each daemon has besides its node.
+        self.ports = range(0)
+        # For each node, the members that it shows as up, each as its node and its service's port, if any.
         self.up = []
         # Pairs of an observer and the node that it has reported down.
         self.downs = []
@@ -201,6 +226,7 @@ class ThrottledCluster(Cluster):
             (self.cgroup / "cgroup.subtree_control").write_text("+cpu")
 
     def remove_cgroups(self):
+        self.set_quota("", None)
         for node, process in enumerate(self.processes):
             # A throttled process would need seconds to exit.
             self.set_quota(node, None)
@@ -220,6 +246,8 @@ class ThrottledCluster(Cluster):
             f'cluster = "lab"\nsecret = "{SECRET}"\nseeds = ["{address(0)}"]\nfailure_detector.bind = "{address(node)}"\n'
             f'node = {{ name = "n{node}@{address(node)}", service = "web" }}\n'
         )
+        for port in self.ports:
+            config += f'[services.s{port}]\nname = "n{node}-{port}@{address(node)}"\nport = {port}\ncheck.http = "/"\n'
 
         log = self.write(self.config_file(node).with_name("log"), "")
         with log.open("w") as output:
@@ -238,8 +266,9 @@ class ThrottledCluster(Cluster):
             self.set_quota(node, millicores)
 
     def set_quota(self, node, millicores):
-        """Sets a node's quota, or removes it with None. Below 10 millicores, the period has to be longer than usual."""
+        """Sets a node's quota, or removes it with None. The node "" stands for all of them together."""
         cgroup = self.cgroup / str(node)
+        # Below 10 millicores, the period has to be longer than usual.
         period = max(PERIOD_MICROSECONDS, 1_000 * QUOTA_MICROSECONDS_MIN // (millicores or 1_000))
         quota = millicores and max(QUOTA_MICROSECONDS_MIN, period * millicores // 1_000)
         if IS_V1:
@@ -270,16 +299,17 @@ class ThrottledCluster(Cluster):
 
     def read_logs(self):
         for observer, log in enumerate(self.logs):
-            for state, subject in re.findall(r"node (up|down) .*node=n(\d+)@", log.read()):
+            for state, subject, port in re.findall(r"node (up|down) .*node=n(\d+)-?(\d*)@", log.read()):
                 if state == "up":
-                    self.up[observer].add(int(subject))
+                    self.up[observer].add((int(subject), port))
                 else:
-                    self.up[observer].discard(int(subject))
+                    self.up[observer].discard((int(subject), port))
                     self.downs.append((observer, int(subject)))
 
     def agrees(self):
         self.read_logs()
-        return all(len(up | {node}) == len(self.nodes) for node, up in enumerate(self.up))
+        members = len(self.nodes) * (1 + len(self.ports))
+        return all(len(up | {(node, "")}) == members for node, up in enumerate(self.up))
 
     def watch(self, seconds):
         """Watches the cluster for this long. Returns the time from which all nodes have had all others up."""
@@ -305,7 +335,7 @@ class ThrottledCluster(Cluster):
         ended = now()
         while now() < ended + DRAIN_SECONDS_MAX:
             self.read_logs()
-            if not any(sender in self.up[receiver] for sender in senders for receiver in receivers):
+            if not any((sender, "") in self.up[receiver] for sender in senders for receiver in receivers):
                 return now() - ended
             time.sleep(0.05)
         return float("inf")

@@ -22,6 +22,7 @@ jobs:
           - lab SUITE=platforms
           - lab SUITE="recipes dialyzer"
           - lab SUITE=stable-names
+          - lab SUITE=checks
           - lab SUITE=library
           - lab SUITE=languages
           - lab SUITE=machines

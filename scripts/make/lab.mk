@@ -25,6 +25,10 @@ endif
 lab-%:
 	@{ echo "error: there is no suite named '$*'"; $(LIST_SUITES); } >&2; exit 2
 
+.PHONY: lab-checks
+lab-checks: plugins setup-tests #: 256 checks of each kind through a restart, with and without half of them hanging
+	$(WITH) namespaces ip nft python3 openssl -- $(LAB).checks $(OPTIONS)
+
 .PHONY: lab-detector
 lab-detector: plugins setup-bench #: Measure the failure detector next to Serf and memberlist
 	$(BUILD_BUNDLE)
