@@ -94,7 +94,6 @@ impl Controller {
         drop(drained.shares);
 
         // One of these reports may be what a pending removal was waiting for.
-        self.remove_due(now);
         if drained.dropped > 0 {
             warn!(
                 dropped = drained.dropped,
