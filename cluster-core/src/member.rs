@@ -80,6 +80,9 @@ pub struct SavedEvidence {
     /// Whether a member that is `leaving` has never been up.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub never_up: bool,
+    /// Whether only earlier incarnations have been up. It's only set for a member of a topology with an Erlang connector.
+    #[serde(skip_serializing_if = "crate::json::is_default")]
+    pub restarted_since_up: bool,
     /// Whether the sources of the local node don't list it as ready.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unlisted: bool,

@@ -493,6 +493,18 @@ fn an_instance_that_loses_its_erlang_connection_is_no_endpoint_although_it_answe
 }
 
 #[test]
+fn an_instance_that_restarts_with_another_cookie_needs_no_erlang_connection_any_more() {
+    let mut daemon = Daemon::half_connected("erlang");
+    let lost = ConnectorInput::Changed { generation: 0, node: name("w3"), state: Err("closed".into()) };
+    daemon.membership.handle_connector(ConnectorId(1), lost, daemon.now);
+    let successor = || node("w3").with_incarnation(2);
+    daemon.check("w", "4").describe(successor()).check("w", "3 4").wait(100).check("w", "3 4");
+
+    daemon.restart().connect_by("erlang", "w4").list().answer("d1 d2 w4").describe(successor());
+    daemon.wait(100).check("w", "3 4");
+}
+
+#[test]
 fn an_unconnected_instance_contests_a_role_once() {
     let mut daemon = Daemon::half_connected("erlang");
     daemon.describe(with_role("d1", "primary")).check("primary.d", "1");
