@@ -32,6 +32,8 @@ pub struct Reach {
     /// Members whose roles don't count until they answer, because another member has claimed one of them, or because
     /// their daemon is gone.
     pub(crate) contested: NameSet,
+    /// The nodes of the daemons that are [doubted](crate::Membership::set_doubted).
+    pub(crate) doubted: NameSet,
     /// Members that their source reports as terminating, but that still serve.
     pub(crate) last_resort: NameSet,
     /// Members that lack only an Erlang connection to be up, or that did until their outage. See
@@ -67,6 +69,11 @@ impl Reach {
     /// or runtime never gets one, so such a member serves without being up.
     pub(crate) fn serves(&self, member: &Member) -> bool {
         (member.is_up() || self.unconnected.contains(&member.name)) && self.outage(member).is_none()
+    }
+
+    /// Whether a member is a service of a doubted daemon, so that what we know of it may be out of date.
+    pub(crate) fn doubts(&self, member: &Member) -> bool {
+        !self.doubted.is_empty() && member.daemon_node().is_some_and(|daemon| self.doubted.contains(&daemon))
     }
 
     /// Whether a member [serves](Self::serves), or is known to have done so.

@@ -84,6 +84,12 @@ impl Snapshot {
         self.up().filter(|member| !self.unconfirmed.contains(&member.name))
     }
 
+    /// Returns the nodes of the daemons that answer, but whose lists of services have been out of date for a while.
+    #[must_use]
+    pub fn doubted_daemons(&self) -> &NameSet {
+        &self.reach.doubted
+    }
+
     /// Whether the local node serves by its own account: it runs, passes its check, and isn't draining.
     ///
     /// Its member may not be up all the same, because of what a source says. A readiness probe must ignore that, since the

@@ -416,6 +416,23 @@ fn a_primary_that_steps_down_while_it_is_cut_off_is_removed_at_its_own_daemon() 
 }
 
 #[test]
+fn a_doubted_daemons_services_lose_their_roles_and_are_only_a_last_resort() {
+    let mut daemon = Daemon::formed(None);
+    let of_d1 = |node: Node| node.attribute(cluster_types::DAEMON_ATTRIBUTE, name("d1").as_str());
+    daemon.describe(of_d1(with_role("w3", "primary"))).check("w", "3 4").check("primary.w", "3");
+
+    daemon.membership.set_doubted(&name("d1"), true);
+    daemon.check("w", "4").check("primary.w", "stale").check("typo", "stale");
+    // The daemon's own node is described in its acks.
+    daemon.check("d", "1 2");
+    daemon.describe(node("w4").with_leaving()).check("w", "3 stale").wait(3_600).check("w", "3 stale");
+    daemon.answer("w4").lose("w4", Unreachable).check("w", "3 stale");
+
+    daemon.membership.set_doubted(&name("d1"), false);
+    daemon.check("w", "3").check("primary.w", "3").check("typo", "");
+}
+
+#[test]
 fn a_role_hides_a_tag_of_the_same_name() {
     let mut daemon = Daemon::formed(None);
     daemon.describe(node("d1").attribute("tags", "primary")).describe(with_role("d2", "primary"));

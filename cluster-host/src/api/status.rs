@@ -16,8 +16,8 @@ use cluster_core::{
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{
-    AddressProblem, Counters, NAME_CONFLICT_HELP, ONLY_TCP_HELP, RequestedServices, SECRET_CHANGE_HELP,
-    UNWATCHED_HELP,
+    AddressProblem, Counters, DOUBTED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, RequestedServices,
+    SECRET_CHANGE_HELP, UNWATCHED_HELP,
 };
 use semver::Version;
 
@@ -300,6 +300,11 @@ impl Checks {
         }
         self.add_not_up(others);
 
+        if !snapshot.doubted_daemons().is_empty() {
+            let names = few(snapshot.doubted_daemons().iter());
+            let details = format!("the list of services is out of date for: {names}");
+            self.add(Check::warn("members", details, DOUBTED_HELP));
+        }
         if !snapshot.unwatched.is_empty() {
             let details = format!("not watched by the failure detector: {}", few(snapshot.unwatched.iter()));
             self.add(Check::warn("members", details, UNWATCHED_HELP));

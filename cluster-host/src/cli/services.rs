@@ -14,7 +14,7 @@ use super::{
     print_error,
 };
 
-const STALE: &str = "stale: these are the last known endpoints, and the daemon can't confirm that they work";
+const STALE: &str = "stale: this is the last known list, and the daemon can't confirm that it's right";
 
 /// List the services, or the endpoints that a proxy receives for one of them
 #[derive(Debug, Args)]
@@ -104,14 +104,14 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
 
 fn print_endpoints(out: &mut dyn Write, selected: &Endpoints, colour: Colour) -> io::Result<()> {
     if selected.endpoints.is_empty() {
-        return writeln!(out, "no endpoints; 'cluster-host services' lists the services and their instances");
+        writeln!(out, "no endpoints; 'cluster-host services' lists the services and their instances")?;
+    } else {
+        let mut table = Table::new(&["ENDPOINT", "NODE", "ATTRIBUTES"], colour);
+        for endpoint in &selected.endpoints {
+            table.row(&[&endpoint.address, &endpoint.node, &pairs(endpoint.attributes.iter())]);
+        }
+        table.print(out)?;
     }
-
-    let mut table = Table::new(&["ENDPOINT", "NODE", "ATTRIBUTES"], colour);
-    for endpoint in &selected.endpoints {
-        table.row(&[&endpoint.address, &endpoint.node, &pairs(endpoint.attributes.iter())]);
-    }
-    table.print(out)?;
 
     if selected.stale {
         writeln!(out, "\n{STALE}")?;

@@ -49,7 +49,7 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SavedNode, Stop,
+        DOUBTED_HELP, ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SavedNode, Stop,
         UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, room_problem, seed_addresses,
     },
     counters::{Counters, Tally},

@@ -81,10 +81,22 @@ enum Harmless {
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    Network { loss_percent: u8, duplicate_percent: u8, delay_ms_max: u64 },
-    Block { from: usize, to: usize },
-    Split { first: usize },
+    Network {
+        loss_percent: u8,
+        duplicate_percent: u8,
+        delay_ms_max: u64,
+    },
+    Block {
+        from: usize,
+        to: usize,
+    },
+    Split {
+        first: usize,
+    },
     MulticastStops,
+    /// The failure detector's packets are lost above this size.
+    SmallMtu(usize),
+    UdpBlocked,
     Heal,
     Source(Source),
     Machine(usize, MachineFault),
@@ -239,6 +251,7 @@ fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
         1 => (0..nodes, 0..nodes).prop_map(|(from, to)| Fault::Block { from, to }),
         1 => (0..nodes).prop_map(|first| Fault::Split { first }),
         1 => Just(Fault::MulticastStops),
+        1 => prop_oneof![(300..1_000_usize).prop_map(Fault::SmallMtu), Just(Fault::UdpBlocked)],
         2 => select(&[Source::Correct, Source::Fixed, Source::Slow, Source::Failing, Source::Empty, Source::Wrong][..])
             .prop_map(Fault::Source),
         14 => (0..nodes, machine).prop_map(|(host, fault)| Fault::Machine(host, fault)),
@@ -357,6 +370,8 @@ fn inject(cluster: &mut Cluster, fault: Fault) {
         Fault::Block { from, to } => cluster.block(from, to),
         Fault::Split { first } => cluster.split(first),
         Fault::MulticastStops => cluster.drops_gossip = true,
+        Fault::SmallMtu(bytes) => cluster.drops_all_over = Some(bytes),
+        Fault::UdpBlocked => cluster.drops_udp_over = Some(0),
         Fault::Heal => cluster.heal(),
         Fault::Source(source) => cluster.source = source,
         Fault::Machine(host, fault) => {

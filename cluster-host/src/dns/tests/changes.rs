@@ -3,13 +3,17 @@
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use cluster_core::{
-    Instances, Liveness, Membership, Node, NodeName, Now, Observation, Report, TopologyName, View,
+    DAEMON_ATTRIBUTE, Instances, Liveness, Membership, Node, NodeName, Now, Observation, Report,
+    TopologyName, View,
     membership::{MembershipOptions, TopologySpec},
 };
-use hickory_proto::rr::RecordType;
+use hickory_proto::{op::Message, rr::RecordType};
 use proptest::prelude::*;
 
-use crate::dns::directory::{Directory, Found, Wanted};
+use crate::dns::{
+    directory::{Directory, Found, Wanted},
+    responder::{Context, Responder, Transport},
+};
 
 const NODES: u8 = 12;
 /// Several nodes share each host name.
@@ -34,6 +38,8 @@ enum Step {
     Lose(u8, u8, Liveness),
     /// A host name resolves to an address, or with 0 to none.
     Resolve(u8, u8),
+    /// Whether the daemon that runs the odd nodes is doubted.
+    Doubt(bool),
     Wait(u64),
 }
 
@@ -53,6 +59,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (0..NODES, liveness()).prop_map(|(node, liveness)| Step::Lose(node, node + 1, liveness)),
         1 => (0..3_u8, liveness()).prop_map(|(first, liveness)| Step::Lose(first, NODES, liveness)),
         2 => (0..HOSTS, 0..3_u8).prop_map(|(host, address)| Step::Resolve(host, address)),
+        1 => any::<bool>().prop_map(Step::Doubt),
         3 => prop::sample::select(vec![1, 4, 11, 31, 301]).prop_map(Step::Wait),
     ]
 }
@@ -68,7 +75,10 @@ fn listed(number: u8) -> Node {
 }
 
 fn described(number: u8, description: u8) -> Node {
-    let bare = listed(number).with_incarnation(1);
+    let mut bare = listed(number).with_incarnation(1);
+    if number % 2 == 1 {
+        bare = bare.attribute(DAEMON_ATTRIBUTE, name(0).as_str());
+    }
     let web = bare.clone().attribute("service", "web");
     match description {
         0 => web,
@@ -129,6 +139,7 @@ impl Daemon {
                 self.directory.handle_lookup(&format!("host{host}"), addresses.clone());
                 self.lookups.push((format!("host{host}"), addresses));
             }
+            Step::Doubt(is_doubted) => membership.set_doubted(&name(0), is_doubted),
             Step::Wait(seconds) => {
                 let time = Duration::from_secs(seconds);
                 *now = Now { instant: now.instant + time, wall: now.wall + time };
@@ -176,4 +187,47 @@ proptest! {
             }
         }
     }
+}
+
+/// DNS has no flag for a stale answer, so the choice of records is all that a proxy learns of a doubt.
+#[test]
+fn a_doubted_daemons_instances_only_have_records_while_there_are_no_others() {
+    let mut daemon = Daemon::formed();
+    let zone = super::Zone {
+        responder: Responder::new("cluster.internal", 1_232).unwrap(),
+        ..super::Zone::default()
+    };
+    let mut ask_after = |steps: &[Step], names: [&str; 3]| {
+        for step in steps {
+            daemon.take(step);
+        }
+        zone.directory.borrow_mut().update(&daemon.membership.snapshot());
+        names.map(|name| {
+            let query =
+                super::query(&format!("{name}.service.cluster.internal"), RecordType::A).to_vec().unwrap();
+            let context = Context {
+                directory: &mut zone.directory.borrow_mut(),
+                counters: &zone.counters,
+                now: daemon.now,
+            };
+            let response = zone.responder.respond(&query, Transport::LocalUdp, context).1.unwrap();
+            let response = Message::from_vec(&response).unwrap();
+            let mut answers = Vec::from_iter(response.answers.iter().map(|record| record.data.to_string()));
+            answers.sort();
+            if answers.is_empty() { format!("{:?}", response.response_code) } else { answers.join(" ") }
+        })
+    };
+    let names = ["db", "primary.web", "typo"];
+
+    let start = [
+        Step::Answer(3, 6),
+        Step::Answer(4, 6),
+        Step::Answer(5, 2),
+        Step::Answer(NODES - 1, 0),
+        Step::Wait(11),
+    ];
+    assert_eq!(ask_after(&start, names), ["10.0.0.3 10.0.0.4", "10.0.0.5", "NXDomain"]);
+    assert_eq!(ask_after(&[Step::Doubt(true)], names), ["10.0.0.4", "NXDomain", "NXDomain"]);
+    assert_eq!(ask_after(&[Step::Answer(4, 0)], names), ["10.0.0.3", "NXDomain", "NXDomain"]);
+    assert_eq!(ask_after(&[Step::Doubt(false)], names), ["10.0.0.3", "10.0.0.5", "NXDomain"]);
 }

@@ -126,6 +126,11 @@ impl Probing {
         self.round_time(context) * ROUNDS
     }
 
+    /// Returns how long any request may take to be answered, judging by the recent round trips.
+    pub(super) fn retry_time(&self, context: &Context) -> Duration {
+        self.budget.retry_time(context.options.timeout)
+    }
+
     /// Starts a probe, which replaces a running one.
     pub(super) fn start(&mut self, context: &mut Context, id: NodeId, purpose: Purpose, now: Instant) {
         self.insert(context, id, Probe::new(purpose, now), now);

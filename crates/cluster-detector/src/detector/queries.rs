@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use cluster_core::{NodeName, Suspicion};
@@ -117,6 +117,11 @@ impl Detector {
     /// Returns the daemons that get our news without being living members, such as watchers.
     pub(crate) fn subscribers(&self) -> impl Iterator<Item = PeerAddress> {
         self.news.subscribers.destinations()
+    }
+
+    /// Returns how long a peer may take to answer a request, whether it's far away or we're overloaded.
+    pub(crate) fn answer_time(&self, peer: &Peer) -> Duration {
+        self.probing.retry_time(&self.context).max(2 * peer.round_trip())
     }
 
     /// Returns when we last heard from any member.

@@ -96,7 +96,13 @@ fn messages_have_the_bytes_of_the_last_release() {
     let topologies = Some(vec![TopologyTag::of("lan")]);
     let tagged = Description { topologies, ..Description::new(node.clone(), false) };
     let services = vec![Service(node.clone())];
-    let services = Body::Services { digest: Service::version(&node), services, daemon: None };
+    let services = Body::Services { digest: Service::version(&node), services, daemon: None, obsolete: None };
+    let tags = ServiceTags::new(
+        0x0123_4567_89ab_cdef,
+        [Service::tag(Service::version(&node), 0x0123_4567_89ab_cdef)].into_iter(),
+    );
+    let obsolete =
+        Body::Services { digest: 0, services: Vec::new(), daemon: None, obsolete: Some(tags.clone()) };
     let with_services = Description::new(node.clone().with_services_digest(0xabc), true);
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
@@ -152,7 +158,9 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("members", Body::Members(members)),
         ("members.page", Body::Members(page)),
         ("description.services", Body::Description(with_services)),
-        ("services_request", Body::ServicesRequest { daemon: None }),
+        ("services_request", Body::ServicesRequest { daemon: None, known: None }),
+        ("services_request.known", Body::ServicesRequest { daemon: None, known: Some(tags) }),
+        ("services.obsolete", obsolete),
         ("services", services),
     ];
     let message = |body| Message::new(sender, incarnation, revision, body);

@@ -1,35 +1,52 @@
 //! One daemon's services, and how they travel in datagrams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_core::{Node, NodeName};
 
-use crate::message::{Body, NodeId, Service};
+use crate::message::{Body, NodeId, Service, ServiceTags};
 
 /// The most services that a daemon can have.
 pub const SERVICES_MAX: usize = 256;
 /// The room for services in a datagram. The rest is for headers.
 const PAGE_BYTES: usize = 1_050;
+/// The most pages in answer to a request that says what it has. They have to fit in a TCP connection's queue, beside the acks.
+/// The next request fetches the rest.
+const ANSWER_PAGES_MAX: usize = 48;
 
 /// Some services, with the digest that their daemon announces for them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ServiceList {
-    nodes: BTreeMap<NodeName, Node>,
+    entries: BTreeMap<NodeName, Entry>,
     /// The sum of the services' versions, so their order doesn't matter. It's 0 for an empty list.
     digest: u64,
 }
 
-/// The pages that have arrived for one digest. They may be the changes, or the whole list.
-#[derive(Debug, Default)]
-pub(super) struct IncomingPages {
-    digest: u64,
-    /// A service that [has left](Node::has_left) stands for its removal.
-    nodes: BTreeMap<NodeName, Node>,
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Entry {
+    version: u64,
+    node: Node,
+}
+
+/// Our copy of a list while it doesn't add up to its daemon's digest.
+///
+/// A page never has to be thrown away, because whatever is wrong in the copy gets corrected by the next request.
+#[derive(Debug)]
+pub(super) struct Draft {
+    /// The last complete list, with all the pages since.
+    amended: ServiceList,
+    /// Only the pages with the digest that came last. If those are a whole list, it says what's gone by leaving that out.
+    latest: ServiceList,
+    latest_digest: u64,
 }
 
 impl ServiceList {
     pub(super) fn new(nodes: impl IntoIterator<Item = Node>) -> Self {
-        Self::default().with_changes(nodes)
+        let mut list = Self::default();
+        for node in nodes {
+            list.apply(Entry::new(node));
+        }
+        list
     }
 
     pub(super) fn digest(&self) -> u64 {
@@ -37,23 +54,47 @@ impl ServiceList {
     }
 
     pub(super) fn get(&self, name: &NodeName) -> Option<&Node> {
-        self.nodes.get(name)
+        self.entries.get(name).map(|entry| &entry.node)
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &NodeName> {
-        self.nodes.keys()
+        self.entries.keys()
     }
 
     /// Returns the services that are new or different, and those that are gone, marked as having left.
     pub(super) fn changes_since(&self, earlier: &Self) -> Vec<Node> {
-        let gone = earlier.nodes.values().filter(|node| self.get(node.name()).is_none());
-        let changed = self.nodes.values().filter(|node| earlier.get(node.name()) != Some(node));
+        let gone = earlier.nodes().filter(|node| self.get(node.name()).is_none());
+        let changed = self.nodes().filter(|node| earlier.get(node.name()) != Some(node));
         gone.map(|node| node.clone().with_left()).chain(changed.cloned()).collect()
     }
 
-    /// Returns the messages that carry the whole list. They name its `daemon`, unless that sends them itself.
-    pub(super) fn pages(&self, daemon: Option<NodeId>) -> Vec<Body> {
-        self.pages_with(self.nodes.values().cloned(), daemon)
+    /// Whether the whole list travels in one datagram.
+    pub(super) fn fits_in_page(&self) -> bool {
+        self.pages_with(self.nodes().cloned(), None).len() <= 1
+    }
+
+    /// Returns what a request has to say to be spared these services.
+    pub(super) fn tags(&self, salt: u64) -> ServiceTags {
+        ServiceTags::new(salt, self.entries.values().map(|entry| Service::tag(entry.version, salt)))
+    }
+
+    /// Answers a request from a daemon that has the `known` services. The messages name the list's `daemon`, unless that
+    /// sends them itself.
+    pub(super) fn answer(&self, known: Option<&ServiceTags>, daemon: Option<NodeId>) -> Vec<Body> {
+        let Some(known) = known else { return self.pages_with(self.nodes().cloned(), daemon) };
+        let (salt, known) = (known.salt, known.to_set());
+
+        let lacking =
+            self.entries.values().filter(|entry| !known.contains(&Service::tag(entry.version, salt)));
+        let mut pages = self.pages_with(lacking.map(|entry| entry.node.clone()), daemon);
+        pages.truncate(ANSWER_PAGES_MAX);
+
+        let obsolete = ServiceTags::new(salt, known.difference(&self.tags(salt).to_set()).copied());
+        if !obsolete.tags.is_empty() {
+            let obsolete = Some(obsolete);
+            pages.push(Body::Services { digest: self.digest, services: Vec::new(), daemon, obsolete });
+        }
+        pages
     }
 
     /// Splits some services into messages that each fit in a datagram, and that have this list's digest.
@@ -75,44 +116,74 @@ impl ServiceList {
             }
             room = room.saturating_sub(bytes);
         }
-        pages.into_iter().map(|services| Body::Services { digest: self.digest, services, daemon }).collect()
+        let page = |services| Body::Services { digest: self.digest, services, daemon, obsolete: None };
+        pages.into_iter().map(page).collect()
     }
 
-    fn with_changes(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
-        for node in nodes {
-            if let Some(earlier) = self.nodes.remove(node.name()) {
-                self.digest = self.digest.wrapping_sub(Service::version(&earlier));
-            }
-            if !node.has_left() {
-                self.digest = self.digest.wrapping_add(Service::version(&node));
-                self.nodes.insert(node.name().clone(), node);
-            }
+    fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.entries.values().map(|entry| &entry.node)
+    }
+
+    /// Adds or replaces a service. One that [has left](Node::has_left) stands for its removal.
+    fn apply(&mut self, entry: Entry) {
+        let name = entry.node.name().clone();
+        let earlier = if entry.node.has_left() {
+            self.entries.remove(&name)
+        } else {
+            self.digest = self.digest.wrapping_add(entry.version);
+            self.entries.insert(name, entry)
+        };
+        self.digest = self.digest.wrapping_sub(earlier.map_or(0, |earlier| earlier.version));
+    }
+
+    fn remove_tagged(&mut self, salt: u64, tags: &BTreeSet<[u8; 2]>) {
+        for (_, entry) in self.entries.extract_if(.., |_, it| tags.contains(&Service::tag(it.version, salt)))
+        {
+            self.digest = self.digest.wrapping_sub(entry.version);
         }
-        self
     }
 }
 
-impl IncomingPages {
-    /// Adds a page. One for another digest replaces the earlier ones.
-    pub(super) fn add(&mut self, digest: u64, services: &[Service]) {
-        // At most, every service is removed, and as many are added.
-        if digest != self.digest || self.nodes.len() > 2 * SERVICES_MAX {
-            *self = Self { digest, nodes: BTreeMap::new() };
-        }
-        self.nodes.extend(services.iter().map(|Service(node)| (node.name().clone(), node.clone())));
+impl Entry {
+    fn new(node: Node) -> Self {
+        Self { version: Service::version(&node), node }
+    }
+}
+
+impl Draft {
+    pub(super) fn new(known: &ServiceList) -> Self {
+        Self { amended: known.clone(), latest: ServiceList::default(), latest_digest: 0 }
     }
 
-    /// Returns the list with this digest, if the pages amount to it, either as changes to the `known` list or alone.
-    pub(super) fn take_list(&mut self, known: &ServiceList, digest: u64) -> Option<ServiceList> {
-        if digest == 0 {
-            return Some(ServiceList::default());
+    /// Returns the services that a request needn't ask for.
+    pub(super) fn services(&self) -> &ServiceList {
+        &self.amended
+    }
+
+    /// Adds a page of the list with this digest.
+    pub(super) fn add(&mut self, digest: u64, services: &[Service], obsolete: Option<&ServiceTags>) {
+        if digest != self.latest_digest {
+            (self.latest, self.latest_digest) = (ServiceList::default(), digest);
+        }
+        if let Some(obsolete) = obsolete {
+            self.amended.remove_tagged(obsolete.salt, &obsolete.to_set());
+        }
+        for Service(node) in services {
+            let entry = Entry::new(node.clone());
+            self.latest.apply(entry.clone());
+            self.amended.apply(entry);
         }
 
-        let bases = [known.clone(), ServiceList::default()];
-        let mut lists = bases.into_iter().map(|base| base.with_changes(self.nodes.values().cloned()));
-        let list = lists.find(|list| list.digest == digest && list.nodes.len() <= SERVICES_MAX)?;
-        self.nodes.clear();
-        Some(list)
+        // At most, every service has been replaced by another. The tags of any more wouldn't fit in a request.
+        if self.amended.entries.len().max(self.latest.entries.len()) > 2 * SERVICES_MAX {
+            *self = Self::new(&ServiceList::default());
+        }
+    }
+
+    /// Takes the list with this digest, if the pages amount to it.
+    pub(super) fn take_list(&mut self, digest: u64) -> Option<ServiceList> {
+        let mut lists = [&mut self.amended, &mut self.latest].into_iter();
+        lists.find(|list| list.digest == digest && list.entries.len() <= SERVICES_MAX).map(std::mem::take)
     }
 }
 
@@ -125,21 +196,31 @@ mod tests {
         Node::try_new(&format!("s{index}@h")).unwrap().attribute("k", &"x".repeat(bytes))
     }
 
-    fn receive(incoming: &mut IncomingPages, pages: &[Body]) {
+    fn receive<'a>(draft: &mut Draft, pages: impl IntoIterator<Item = &'a Body>) {
         for page in pages {
-            let Body::Services { digest, services, .. } = page else { panic!("{page:?}") };
-            incoming.add(*digest, services);
+            let Body::Services { digest, services, obsolete, .. } = page else { panic!("{page:?}") };
+            draft.add(*digest, services, obsolete.as_ref());
         }
     }
 
+    fn is_complete(draft: &mut Draft, list: &ServiceList) -> bool {
+        draft.take_list(list.digest()).is_some_and(|taken| taken.entries == list.entries)
+    }
+
     #[test]
-    fn each_page_fits_in_a_datagram() {
+    fn each_message_fits_in_a_datagram() {
+        let daemon = Some(NodeId(u64::MAX));
+        let known = ServiceList::new((0..2 * SERVICES_MAX).map(|index| service(index, 0))).tags(u64::MAX);
         for bytes in [0, 1, 17, 100, 330, 510, DESCRIPTION_BYTES_MAX] {
             let failing =
                 |index| service(index, bytes).with_incarnation(u64::MAX).with_failure(&"x".repeat(bytes));
-            for page in ServiceList::new((0..SERVICES_MAX).map(failing)).pages(Some(NodeId(u64::MAX))) {
+            let list = ServiceList::new((0..SERVICES_MAX).map(failing));
+            let request = Body::ServicesRequest { daemon, known: Some(known.clone()) };
+
+            for body in [list.answer(None, daemon), list.answer(Some(&known), daemon), vec![request]].concat()
+            {
                 let revision = Revision { run: u32::MAX, number: u32::MAX };
-                let message = Message::new(NodeId(u64::MAX), Some(u64::MAX), revision, page);
+                let message = Message::new(NodeId(u64::MAX), Some(u64::MAX), revision, body);
                 assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX, "{bytes}");
             }
         }
@@ -148,36 +229,67 @@ mod tests {
     #[test]
     fn a_list_only_counts_once_all_its_pages_have_arrived_in_any_order() {
         let list = ServiceList::new((0..30).map(|index| service(index, 100)));
-        let pages = list.pages(None);
-        let mut incoming = IncomingPages::default();
+        let pages = list.answer(None, None);
+        let mut draft = Draft::new(&ServiceList::default());
 
-        receive(&mut incoming, &pages[1..]);
-        assert!(incoming.take_list(&ServiceList::default(), list.digest()).is_none());
-        receive(&mut incoming, &pages[..2]);
-        assert_eq!(incoming.take_list(&ServiceList::default(), list.digest()).unwrap().nodes, list.nodes);
+        receive(&mut draft, &pages[1..]);
+        assert!(!is_complete(&mut draft, &list));
+        receive(&mut draft, &pages[..2]);
+        assert!(is_complete(&mut draft, &list));
     }
 
     #[test]
-    fn changes_only_apply_to_the_list_that_they_were_made_from() {
+    fn changes_only_add_up_with_the_list_that_they_were_made_from() {
         let first = ServiceList::new([service(1, 0), service(2, 0)]);
         let second = ServiceList::new([service(2, 0), service(3, 0)]);
         let third = ServiceList::new([service(2, 5), service(3, 0)]);
-        let mut incoming = IncomingPages::default();
+        let changes = third.pages_with(third.changes_since(&second), None);
+        let [mut behind, mut current] = [&first, &second].map(Draft::new);
 
-        receive(&mut incoming, &third.pages_with(third.changes_since(&second), None));
-        assert!(incoming.take_list(&first, third.digest()).is_none());
-        assert_eq!(incoming.take_list(&second, third.digest()).unwrap().nodes, third.nodes);
+        receive(&mut current, &changes);
+        assert!(is_complete(&mut current, &third));
+        receive(&mut behind, &changes);
+        assert!(!is_complete(&mut behind, &third));
 
         // The whole list replaces any other.
-        receive(&mut incoming, &third.pages(None));
-        assert_eq!(incoming.take_list(&first, third.digest()).unwrap().nodes, third.nodes);
+        receive(&mut behind, &third.answer(None, None));
+        assert!(is_complete(&mut behind, &third));
+    }
+
+    #[test]
+    fn a_lost_removal_is_repaired_with_one_datagram_however_long_the_list_is() {
+        let earlier = ServiceList::new((0..SERVICES_MAX).map(|index| service(index, 500)));
+        let list = ServiceList::new((1..SERVICES_MAX).map(|index| service(index, 500)));
+        let mut draft = Draft::new(&earlier);
+
+        let pages = list.answer(Some(&draft.services().tags(1)), None);
+        assert_eq!(pages.len(), 1);
+        receive(&mut draft, &pages);
+        assert!(is_complete(&mut draft, &list));
+    }
+
+    #[test]
+    fn the_longest_list_arrives_in_small_steps_although_it_keeps_changing_and_pages_get_lost() {
+        for seed in 0..5 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut draft = Draft::new(&ServiceList::default());
+            // Before each request, one service is replaced by another, and that news is lost.
+            let has_arrived = (0..30).any(|first| {
+                let list = ServiceList::new((first..first + SERVICES_MAX).map(|index| service(index, 600)));
+                let pages = list.answer(Some(&draft.services().tags(random.u64(..))), None);
+                assert!(pages.len() < 64, "the queue of a TCP connection");
+                receive(&mut draft, pages.iter().filter(|_| random.f64() >= 0.3));
+                is_complete(&mut draft, &list)
+            });
+            assert!(has_arrived, "seed {seed}");
+        }
     }
 
     #[test]
     fn a_list_beyond_the_limit_is_refused() {
         let list = ServiceList::new((0..=SERVICES_MAX).map(|index| service(index, 0)));
-        let mut incoming = IncomingPages::default();
-        receive(&mut incoming, &list.pages(None));
-        assert!(incoming.take_list(&ServiceList::default(), list.digest()).is_none());
+        let mut draft = Draft::new(&ServiceList::default());
+        receive(&mut draft, &list.answer(None, None));
+        assert!(!is_complete(&mut draft, &list));
     }
 }

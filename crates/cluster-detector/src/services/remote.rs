@@ -1,25 +1,18 @@
 //! What we know about one peer's services, and which of that the membership has yet to hear.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
-use cluster_core::{Node, NodeName, Observation, membership::SERVICES_WAIT_MAX};
+use cluster_core::{Node, NodeName, Observation};
 
-use super::list::{IncomingPages, ServiceList};
-
-/// How long the changes get to follow their digest, and how long the first request gets to be answered.
-const REQUEST_WAIT_MIN: Duration = Duration::from_millis(100);
-/// The longest time between two requests for a list. It's short, because under heavy loss most requests for a long list
-/// fail, and the services are out of date meanwhile.
-const REQUEST_WAIT_MAX: Duration = Duration::from_millis(500);
+use super::list::{Draft, ServiceList};
+use crate::message::{Service, ServiceTags};
 
 #[derive(Debug, Default)]
 pub(super) struct RemoteServices {
     /// The last list that has added up to the peer's digest.
     pub(super) list: ServiceList,
-    pub(super) incoming: IncomingPages,
+    /// Present once a page has arrived since.
+    draft: Option<Box<Draft>>,
     /// The services that the membership has to be told are alive.
     unreported: BTreeSet<NodeName>,
     /// The services for which the membership wants fresh evidence. They aren't reported before the peer's next ack.
@@ -30,24 +23,28 @@ pub(super) struct RemoteServices {
     pub(super) was_unused: bool,
 }
 
-/// A list that we're missing.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct ListRequest {
-    /// When to ask for it next.
-    pub(super) due: Instant,
-    wait: Duration,
-    /// Since when the list has been missing.
-    since: Instant,
-}
-
 impl RemoteServices {
+    /// Adds a page of the list with this digest.
+    pub(super) fn add_page(&mut self, digest: u64, services: &[Service], obsolete: Option<&ServiceTags>) {
+        self.draft.get_or_insert_with(|| Box::new(Draft::new(&self.list))).add(digest, services, obsolete);
+    }
+
+    /// Returns the services that a request needn't ask for.
+    pub(super) fn received(&self) -> &ServiceList {
+        self.draft.as_ref().map_or(&self.list, |draft| draft.services())
+    }
+
     /// Brings the list in line with the peer's digest. Returns what has changed, or `None` if pages are missing.
     pub(super) fn update(&mut self, digest: u64) -> Option<Vec<Node>> {
         if self.list.digest() == digest {
+            // Changes come before their digest, so only a draft that has none can go.
+            self.draft.take_if(|draft| draft.services().digest() == digest);
             return Some(Vec::new());
         }
 
-        let list = self.incoming.take_list(&self.list, digest)?;
+        let list =
+            if digest == 0 { ServiceList::default() } else { self.draft.as_mut()?.take_list(digest)? };
+        self.draft = None;
         let changes = list.changes_since(&self.list);
         self.unreported.extend(changes.iter().map(|node| node.name().clone()));
         self.list = list;
@@ -78,22 +75,5 @@ impl RemoteServices {
     pub(super) fn take_unreported(&mut self) -> Vec<Node> {
         let names = std::mem::take(&mut self.unreported);
         names.difference(&self.unconfirmed).filter_map(|name| self.list.get(name)).cloned().collect()
-    }
-}
-
-impl ListRequest {
-    /// Plans the first request. A peer sends its changes unasked, so only one whose list we have never had is asked at once.
-    pub(super) fn new(has_list: bool, now: Instant) -> Self {
-        Self { due: if has_list { now + REQUEST_WAIT_MIN } else { now }, wait: REQUEST_WAIT_MIN, since: now }
-    }
-
-    /// Whether the peer's own answer has waited long enough for the list.
-    pub(super) fn is_overdue(&self, now: Instant) -> bool {
-        now >= self.since + SERVICES_WAIT_MAX
-    }
-
-    pub(super) fn postpone(&mut self, now: Instant) {
-        self.wait = (2 * self.wait).min(REQUEST_WAIT_MAX);
-        self.due = now + self.wait;
     }
 }

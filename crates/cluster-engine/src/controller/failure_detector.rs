@@ -45,6 +45,8 @@ pub const UNWATCHED_HELP: &str =
 pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own `name`";
 /// Advice for a member that only answers over TCP.
 pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
+/// Advice for a daemon whose list of services doesn't arrive.
+pub const DOUBTED_HELP: &str = "check that the path from that machine carries packets of 1,280 bytes, and that its daemon isn't overloaded";
 /// Advice for a daemon that shares no protocol version with this one.
 pub const UNSUPPORTED_HELP: &str =
     "upgrade the older daemon; until then, the two daemons cannot watch each other";
@@ -409,6 +411,10 @@ impl FailureDetector {
             let (name, observation, daemon) = match finding {
                 Finding::Observed(name, observation, _) => (name, observation, name),
                 Finding::Service(name, observation, daemon) => (name, observation, daemon),
+                Finding::Doubted(name, is_doubted) => {
+                    log_doubt(name, *is_doubted);
+                    continue;
+                }
                 _ => continue,
             };
             if let Observation::Alive(_) = observation
@@ -508,5 +514,13 @@ impl FailureDetector {
             }
         }
         *published = problems.into_iter().map(|(member, problem)| (member.name.clone(), problem)).collect();
+    }
+}
+
+fn log_doubt(node: &NodeName, is_doubted: bool) {
+    if is_doubted {
+        warn!(%node, help = DOUBTED_HELP, "daemon's list of services is out of date");
+    } else {
+        info!(%node, "daemon's list of services is no longer awaited");
     }
 }
