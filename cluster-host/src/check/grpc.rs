@@ -63,7 +63,10 @@ fn explain(status: &Status) -> AttemptFailure {
 
     // Like a command's output, the server's own words stay on this machine.
     let announced = format!("gRPC status {:?}", status.code());
-    let message = format_args!("{announced}: {:.300?}", status.message());
+    let message = match status.message() {
+        "" => announced.clone(),
+        words => format!("{announced}: {words:.300?}"),
+    };
     let failure = AttemptFailure::new(FailureKind::Other, message).with_announced(announced);
     match status.code() {
         Code::Unimplemented => {

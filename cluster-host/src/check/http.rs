@@ -88,7 +88,6 @@ impl HttpCheck {
         }
 
         let first = url.clone();
-        let mut is_forwarded = false;
         for _ in 0..=REDIRECTS_MAX {
             let (head, connection) = self.send(dialer, &url, headers.clone()).await?;
             let status = head.status;
@@ -99,14 +98,18 @@ impl HttpCheck {
             let location = if status.is_redirection() { head.headers.get(header::LOCATION) } else { None };
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
             match target.with_context(|| format!("HTTP status {status} with an invalid location"))? {
-                Some(target) if !is_forwarded && self.is_same_server(&first, &target) => url = target,
+                Some(target) if self.is_same_server(&first, &target) => url = target,
                 _ if self.question == Question::Role && !status.is_success() => {
                     return Err(self.explain_status(status));
                 }
                 // A framework that forces HTTPS redirects before it runs the health page, unless a proxy vouches for TLS.
                 Some(target) if is_upgrade(&url, &target) && !headers.contains_key(FORWARDED_PROTO) => {
                     headers.insert(FORWARDED_PROTO, HeaderValue::from_static("https"));
-                    is_forwarded = true;
+                }
+                // It then believes that it's reached by HTTPS, and names its other pages that way.
+                Some(target) if headers.contains_key(FORWARDED_PROTO) && is_other_page(&url, &target) => {
+                    url.set_path(target.path());
+                    url.set_query(target.query());
                 }
                 // Either the final response, or a redirect that we don't follow.
                 other => {
@@ -188,6 +191,7 @@ impl HttpCheck {
             && !was_redirected
         {
             warn!(
+                path = self.url.path(),
                 to = target.origin().ascii_serialization(),
                 help = "set `check.http` to a URL that answers without a redirect",
                 "check passes without following a redirect"
@@ -204,9 +208,15 @@ impl IdleConnection {
     }
 }
 
-/// Whether a redirect leads to the same page over HTTPS.
+/// Whether a redirect leads to the same page over HTTPS. Django also adds a missing slash.
 fn is_upgrade(requested: &Url, target: &Url) -> bool {
-    requested.scheme() == "http" && target.scheme() == "https" && target.path() == requested.path()
+    let is_same_page = target.path().trim_end_matches('/') == requested.path().trim_end_matches('/');
+    requested.scheme() == "http" && target.scheme() == "https" && is_same_page
+}
+
+/// Whether a redirect leads to another page of the same host and port, by any scheme.
+fn is_other_page(requested: &Url, target: &Url) -> bool {
+    target.authority() == requested.authority() && target.path() != requested.path()
 }
 
 /// Returns the configured headers. This blocks if it has to read a file.

@@ -57,7 +57,7 @@ pub(crate) struct CheckConfig {
     /// Consecutive failures before the node is `down`. Default: two, or one refused connection.
     pub(crate) failure_threshold: Option<NonZeroU32>,
     /// Consecutive passes before a node that is `down` comes up. Raise it to keep a flapping instance out. Default:
-    /// one, or two for a role.
+    /// one. A role needs at least two.
     pub(crate) success_threshold: Option<NonZeroU32>,
 }
 
@@ -191,7 +191,7 @@ impl CheckConfig {
             errors.add_with_help(key, "needs the announced address, but the node has no port", "set `port`");
         }
         if matches!(&self.tcp, Some(FlagOrText::Text(address)) if !has_port(address)) {
-            errors.add("tcp", "is not `true`, or an address such as 127.0.0.1:8080");
+            errors.add("tcp", "is not `true` without quotes, or an address such as 127.0.0.1:8080");
         }
         // Consul's `grpc` is an address.
         if self.grpc_service().is_some_and(|service| service.contains(':')) {

@@ -4,7 +4,10 @@
 //! script the first argument that isn't an option.
 
 /// The programs that take a script with `-c`.
-const SHELLS: [&str; 11] = ["sh", "ash", "bash", "csh", "dash", "fish", "ksh", "mksh", "tcsh", "yash", "zsh"];
+const SHELLS: [&str; 13] =
+    ["sh", "ash", "bash", "csh", "dash", "fish", "ksh", "ksh93", "mksh", "rbash", "tcsh", "yash", "zsh"];
+/// The programs that hand the word after `-c` to a shell, and that may have operands before it.
+const WRAPPERS: [&str; 4] = ["flock", "runuser", "sg", "su"];
 /// Bash's long options that take a value.
 const OPTIONS_WITH_VALUE: [&str; 2] = ["--rcfile", "--init-file"];
 
@@ -18,6 +21,8 @@ pub(super) enum ShellScan {
     Options { takes_script: bool },
     /// The value of a shell's option, as in `-o pipefail`.
     Value { takes_script: bool },
+    /// An argument of one of the [`WRAPPERS`], as in `su postgres -c`.
+    Wrapped,
 }
 
 impl ShellScan {
@@ -40,9 +45,17 @@ impl ShellScan {
                     Self::Options { takes_script }
                 }
             }
-            Self::Outside | Self::Options { .. } => {
-                let program = word.rsplit('/').next().unwrap_or(word);
-                if SHELLS.contains(&program) { Self::Options { takes_script: false } } else { Self::Outside }
+            Self::Wrapped if matches!(word, "-c" | "-lc" | "--command") => {
+                Self::Options { takes_script: true }
+            }
+            // What follows is a program of its own, whose `-c` may mean anything.
+            Self::Wrapped if word == "--" => Self::Outside,
+            Self::Outside | Self::Options { .. } | Self::Wrapped => {
+                match word.rsplit('/').next().unwrap_or(word) {
+                    program if SHELLS.contains(&program) => Self::Options { takes_script: false },
+                    program if WRAPPERS.contains(&program) || self == Self::Wrapped => Self::Wrapped,
+                    _ => Self::Outside,
+                }
             }
         }
     }
@@ -68,6 +81,11 @@ mod tests {
             "env A=1 timeout 5 busybox sh -c SCRIPT",
             "docker exec db sh -c SCRIPT sh argument",
             "fish --command SCRIPT",
+            "su - postgres -s /bin/sh -c SCRIPT",
+            "flock -n /run/check.lock -c SCRIPT",
+            "flock /run/check.lock sh -ec SCRIPT",
+            "runuser -u postgres -- psql -c query",
+            "runuser -u postgres -- sh -ec SCRIPT",
             "sh file -c argument",
             "bash --norc file argument",
             "psql -c query",

@@ -17,6 +17,11 @@ fn forcing_https() -> Server {
             "/healthy" if is_forwarded => Reply::ok(""),
             "/broken" | "/login" if is_forwarded => Reply::new(503, ""),
             "/moved" if is_forwarded => redirect("/broken"),
+            "/named" if is_forwarded => redirect(&format!("https://{}/broken", request.headers["host"])),
+            "/guarded" if is_forwarded => redirect("https://accounts.example/login"),
+            "/slash" if is_forwarded => redirect("/slash/"),
+            "/slash" => redirect("https://shop.example/slash/"),
+            "/slash/" if is_forwarded => Reply::new(503, ""),
             _ => redirect(&format!("https://shop.example{path}")),
         }
     })
@@ -27,8 +32,10 @@ async fn an_application_that_forces_https_is_asked_again_as_a_proxy_would() {
     let server = forcing_https();
     let ask = async |path| outcome(&format!("check.http = {:?}", server.url(path))).await;
 
-    assert!(ask("/broken").await.contains("HTTP status 503"));
-    for path in ["/healthy", "/always", "/moved", "/elsewhere"] {
+    for path in ["/broken", "/moved", "/named", "/slash"] {
+        assert!(ask(path).await.contains("HTTP status 503"), "{path}");
+    }
+    for path in ["/healthy", "/always", "/guarded", "/elsewhere"] {
         assert_eq!(ask(path).await, "passes", "{path}");
     }
 }

@@ -46,6 +46,7 @@ A topology needs only a `strategy` or a list of `seeds`.
 
 - Unknown keys are errors.
 - Strings and topology names expand `${VAR}` and `${VAR:-default}`. Write `$$` for `$`.
+- In the script after a shell's `-c`, `${` is an error, because every user could see the value in `ps`. Write `$VAR` and add the name to `pass_env`, or write `$${` for the shell's own variables.
 - A duration is `"500ms"`, `"1m30s"`, `"2h"`, or a number of milliseconds. A number from 1 to 99 is refused, because it's easily meant as seconds. In `prune`, `give_up_after` and `disconnect_after`, so is one up to 999.
 - A relative path starts at the config file's directory. That includes a secret's `file`, in any plugin, and a command's program if it has a slash. A command runs in the daemon's working directory, so write absolute paths in its arguments.
 - A [secret](../operations/security.md#how-secrets-are-read) is a string, `{ file = PATH }`, `{ env = NAME }` or `{ exact = SECRET }`.
