@@ -26,6 +26,8 @@ mod observers;
 const OBSERVED_MAX: usize = 64;
 /// How many daemons, on average, ping a peer that has no observer in each interval.
 const SUBSTITUTES: usize = 6;
+/// How long a new peer gets to find an observer that we list too. That's two polls of most sources.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of renewals in one interval.
 const RENEWALS_MAX: usize = 16;
 /// After this many intervals without a ping, our observer has missed one.
@@ -43,6 +45,7 @@ pub(super) struct Observing {
     /// Intervals since our own observer last pinged us.
     unobserved_intervals: u32,
     observed_turn: Turn,
+    settling_turn: Turn,
     renewed_turn: Turn,
 }
 
@@ -62,6 +65,7 @@ impl Observing {
             handovers: BTreeMap::new(),
             unobserved_intervals: 0,
             observed_turn: Turn::new(local),
+            settling_turn: Turn::new(local),
             renewed_turn: Turn::new(local),
         }
     }
@@ -72,19 +76,24 @@ impl Observing {
 
     /// Returns the peers to probe in this interval.
     pub(super) fn take_due(&mut self, context: &mut Context, now: Instant) -> Vec<NodeId> {
-        let mut due = self.take_observed(context);
+        let mut due = self.take_observed(context, now);
         due.extend(self.take_renewals(context, now));
         due.extend(self.take_handovers(context));
         due
     }
 
-    fn take_observed(&mut self, context: &mut Context) -> Vec<NodeId> {
+    fn take_observed(&mut self, context: &mut Context, now: Instant) -> Vec<NodeId> {
         let Context { local, peers, random, .. } = context;
         if peers.take_change() {
             self.observed = observed_by(local.id, peers);
         }
 
-        let mut due = self.observed_turn.take(&self.observed, OBSERVED_MAX);
+        // Until their lists agree, daemons that have started together would all ping each other in every interval.
+        let is_settling = |id| {
+            peers.get(id).is_some_and(|it| now < it.added_at + SETTLE_TIME && it.observer() != Some(local.id))
+        };
+        let mut due = self.observed_turn.take_if(&self.observed, OBSERVED_MAX, |id| !is_settling(id));
+        due.extend(self.settling_turn.take_if(&self.observed, SUBSTITUTES, is_settling));
         // Every daemon covers for a peer that has lost its observer, so thin the pings out at random.
         due.retain(|id| {
             !is_between_observers(*id, peers) || random.usize(..peers.ring().len()) < SUBSTITUTES
