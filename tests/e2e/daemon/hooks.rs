@@ -294,7 +294,7 @@ fn the_nginx_recipe_runs_only_for_its_own_service_and_not_on_the_controllers_thr
         host.wait_up(nodes);
         wait_done(&host, "nginx");
         let threads = fs::read_to_string(fixture.directory.path().join("runs")).unwrap();
-        assert_eq!(threads, "hooks\n".repeat(runs));
+        assert_eq!(threads, "command\n".repeat(runs));
     }
 }
 

@@ -65,7 +65,9 @@ fn long_the_check_for_mariadb_follows_the_server_and_aborts_no_connection() {
     let run = |sql: &str| {
         recipe::output(Command::new("mariadb").args(["--no-defaults", &socket, "-uroot", "-BNe", sql]))
     };
-    run(&recipe::blocks("../guides/services.md", "sql no-run: make test-long runs it with MariaDB").remove(0));
+    let command =
+        recipe::blocks("../guides/services.md", "sh no-run: make test-long runs it with MariaDB").remove(0);
+    run(command.split('\'').nth(1).unwrap());
 
     let (host, _plugins) = start("mariadb", 3306, port);
     wait_state(&host, "up");
