@@ -10,6 +10,7 @@ import http.client
 import json
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -73,6 +74,8 @@ class Shape:
     services: int
     # The largest acceptable value of each figure that depends on the shape.
     goals: dict[str, float]
+    # Whether only the cold start is measured, to show that this many services form at all.
+    only_starts: bool = False
 
     def title(self) -> str:
         return f"{self.machines} machines with {self.services} service{'s' * (self.services > 1)} each"
@@ -88,10 +91,11 @@ class Result:
 SHAPES = {
     "5x1": Shape(5, 1, dict(start_packets=70, memory=3, cpu=2.5)),
     "5x10": Shape(5, 10, dict(start_packets=75, memory=3.5, cpu=4)),
-    "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15, drained_cpu=20)),
-    "100x10": Shape(100, 10, dict(start_packets=1_100, memory=10, cpu=5)),
+    "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15, drained_cpu=20, instructions=90)),
+    "100x10": Shape(100, 10, dict(start_packets=850, memory=10, cpu=5)),
+    "100x20": Shape(100, 20, dict(start=120), only_starts=True),
 }
-COMMON_GOALS = dict(processes=1, packets=5, save=1, power_loss=1.5)
+COMMON_GOALS = dict(processes=1, packets=5, start_downs=0, save=1, power_loss=1.5)
 # Each figure's label and format.
 ROWS = {
     "processes": ("Processes", "{:.0f}"),
@@ -102,6 +106,8 @@ ROWS = {
     "packets": ("Packets sent per second", "{:.1f}"),
     "start_packets": ("Cold start: packets sent", "{:,.0f}"),
     "start": ("Cold start: duration", "{:.1f} s"),
+    "start_downs": ("Cold start: false `down` reports", "{:,.0f}"),
+    "instructions": ("Instructions for a new daemon to learn the services of four machines", "{:.0f} million"),
     "save": ("Saved file, until it's an endpoint everywhere: median, worst", "{:.2f} s"),
     "power_loss": ("Power loss, until all survivors report it: median, worst", "{:.1f} s"),
     "server_memory": ("Each of three servers: anonymous memory", "{:.1f} MiB"),
@@ -142,7 +148,7 @@ def measure(setup: str, shape: Shape, options: argparse.Namespace) -> Result:
     figures: Figures = {}
     with SETUPS[setup](shape, options) as site:
         try:
-            for step in (cold_start, rest, drained, changes):
+            for step in [cold_start] if shape.only_starts else [cold_start, rest, drained, changes, newcomer]:
                 for name, values in step(site):
                     figures[name] = values
                 load = f"load average {os.getloadavg()[0]:.1f}"
@@ -160,6 +166,8 @@ def cold_start(site: "Site") -> Iterator[tuple[str, list[float]]]:
     site.wait_for_services(site.machines, site.shape.machines * site.shape.services)
     yield "start", [now() - began]
     yield "start_packets", [mean(map(packets_sent, site.agents.values()))]
+    if isinstance(site, Daemons):
+        yield "start_downs", [sum(map(site.count_downs, site.machines))]
 
 
 def rest(site: "Site") -> Iterator[tuple[str, list[float]]]:
@@ -237,6 +245,28 @@ def changes(site: "Site") -> Iterator[tuple[str, list[float]]]:
         followers.start(machine)
         followers.wait_for(TRIALS, site.machines)
     yield "power_loss", seconds
+
+
+def newcomer(site: "Site") -> Iterator[tuple[str, list[float]]]:
+    """A daemon without services takes the last machine's place. Unlike time, its instructions can be counted exactly."""
+    if not isinstance(site, Daemons) or "instructions" not in site.shape.goals:
+        return
+    *others, machine = site.machines
+    site.agents[machine].terminate()
+    site.agents[machine].wait()
+
+    counts = site.directory / "instructions"
+    valgrind = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={counts}"]
+    config = f'{site.config()}failure_detector.timeout = "30s"\nnode.service = "newcomer"\n'
+    log = site.write("newcomer.log", "")
+    with log.open("w") as output:
+        daemon = site.start_daemon("newcomer", site.options, config, under=valgrind, machine=machine, stderr=output)
+    # Asking the daemon would add to its work. Each machine has the daemon's own node, and has gained `ADDED`.
+    members = len(others) * (site.shape.services + 2)
+    site.wait_until(f"{members} members", lambda: log.read_text().count("node up") > members)
+    daemon.terminate()
+    daemon.wait()
+    yield "instructions", [int(re.findall(r"^summary: (\d+)", counts.read_text(), re.MULTILINE)[0]) / 1e6]
 
 
 def pause() -> None:
@@ -346,8 +376,11 @@ class Daemons(Site):
 
     title = "`cluster-host`"
 
+    def config(self) -> str:
+        return f'cluster = "bench"\nsecret = "{self.secret.hex()}"\nseeds = ["{address(0)}"]\n'
+
     def start_agent(self, machine: int) -> None:
-        config = f'cluster = "bench"\nsecret = "{self.secret.hex()}"\nseeds = ["{address(0)}"]\n'
+        config = self.config()
         config += "".join(f"[services.{name}]\n{self.service(port)}" for name, port in self.ports.items())
         self.drop_ins(machine).mkdir(parents=True, exist_ok=True)
         listen = ["--listen", f"127.0.0.1:{API_PORT}"]
@@ -368,6 +401,10 @@ class Daemons(Site):
     def count_instances(self, machine: int) -> int:
         services = self.get(machine, "/v1/services")["services"]
         return sum(it["up"] for it in services if it["name"] in self.ports or it["name"] == ADDED)
+
+    def count_downs(self, machine: int) -> int:
+        metrics = request(self.api(machine), "/metrics").decode()
+        return int(re.findall(r'^cluster_events_total\{type="node_down"\} (\d+)', metrics, re.MULTILINE)[0])
 
     def follow(self) -> Iterator[int]:
         for line in read_stream(API_PORT, f"/v1/endpoints/{ADDED}?follow=true"):

@@ -188,7 +188,7 @@ javascript) javascript_checkers ;;
 deny) conda_environment deny cargo-deny=0.19.0 ;;
 bench)
     install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs \
-        golang-go golang-github-hashicorp-memberlist-dev
+        golang-go golang-github-hashicorp-memberlist-dev valgrind
     ;;
 languages) install_packages binutils erlang-inets git prometheus ;;
 fuzz) install_packages g++ ;;

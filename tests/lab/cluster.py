@@ -41,12 +41,15 @@ class Cluster(ExitStack):
             self.network = Network(machines)
 
     def start_daemon(
-        self, name: object, build: Build, config: str, *arguments: Word, **options: Any
+        self, name: object, build: Build, config: str, *arguments: Word, under: Sequence[Word] = (), **options: Any
     ) -> subprocess.Popen:
-        """Starts a daemon, with the saved state of the last one of that name. The options are those of `spawn`."""
+        """Starts a daemon, with the saved state of the last one of that name.
+
+        `under` is a command that runs it, such as valgrind. The other options are those of `spawn`.
+        """
         home = self.home(name)
         file = self.write(self.config_file(name), config)
-        command = [build.program, "run", "--config", file, "--listen", self.api(name), *arguments]
+        command = [*under, build.program, "run", "--config", file, "--listen", self.api(name), *arguments]
         if build.plugins:
             command += ["--plugins", build.plugins]
         variables = dict(HOME=home, XDG_STATE_HOME=home) | options.pop("variables", {})
