@@ -40,6 +40,8 @@ pub(crate) struct Rules {
     resumed_at: Instant,
     /// Since when the source has been answering, or `None` while its requests fail.
     answering_since: Option<Instant>,
+    /// Whether the config still has the list. If not, its members go when the other topologies have answered.
+    pub(crate) has_list: bool,
     step: Step,
 }
 
@@ -76,6 +78,7 @@ impl Rules {
             started_at: now,
             resumed_at: now,
             answering_since: Some(now),
+            has_list: true,
             step: Step::default(),
         }
     }
@@ -271,7 +274,7 @@ impl Rules {
                 "silence rule: {name} was removed from {topology} after {silence:?}"
             );
         }
-        if is_in(LIST, Some(before)) && !is_in(LIST, after) {
+        if self.has_list && is_in(LIST, Some(before)) && !is_in(LIST, after) {
             let may_be_down = match connection(before) {
                 ConnectionState::None => false,
                 state => state != ConnectionState::Up || self.step.has_connector_input,

@@ -31,7 +31,10 @@ fn unequal_clusters(seeds: u64) -> impl Iterator<Item = (Detectors, Lists)> {
     (0..seeds).flat_map(|seed| {
         LISTS.into_iter().map(move |(name, lists)| {
             println!("{name}, seed {seed}");
-            (Detectors::with(seed, NODES, ms(800), lists), lists)
+            let mut cluster = Detectors::with(seed, NODES, ms(800), lists);
+            // Until then, a daemon expects the lists to become equal, and saves its pings.
+            cluster.run_for(ms(10_000));
+            (cluster, lists)
         })
     })
 }

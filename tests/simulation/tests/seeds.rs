@@ -34,6 +34,29 @@ fn a_cold_start_costs_each_node_few_packets_per_member() {
     assert!(packets <= 6 * 30, "{packets}");
 }
 
+/// Each first list only has the nodes that have started earlier, and the second poll has all of them.
+#[test]
+#[ignore = "make sim"]
+fn sim_nodes_whose_lists_arrive_at_different_times_do_not_all_ping_each_other() {
+    let size = 100;
+    let options = Options { omits_gossip: true, polls: true, detects: true, ..Options::default() };
+    let mut cluster = Cluster::new(1, 0, options);
+    for host in 0..size {
+        cluster.add(&format!("n@h{host}"));
+    }
+    for host in 0..size {
+        cluster.start(host);
+        cluster.run_for(Duration::from_millis(10));
+    }
+    cluster.run_until(seconds(10), Cluster::agrees);
+
+    // Pinging the earlier half for five seconds, and answering the later half, would take 1,000 packets alone.
+    let packets = cluster.probes / size;
+    println!("{size} nodes agree after {packets} packets each");
+    assert!(packets <= 8 * size, "{packets}");
+    assert_eq!(cluster.losses, []);
+}
+
 #[test]
 #[ignore = "make sim SIZE=large"]
 fn sim_large_a_thousand_nodes_start_through_three_seeds() {

@@ -90,7 +90,9 @@ impl Observing {
 
         // Until their lists agree, daemons that have started together would all ping each other in every interval.
         let is_settling = |id| {
-            peers.get(id).is_some_and(|it| now < it.added_at + SETTLE_TIME && it.observer() != Some(local.id))
+            let added_at =
+                peers.get(id).filter(|it| it.observer() != Some(local.id)).and_then(|it| it.added_at);
+            added_at.is_some_and(|at| now < at + SETTLE_TIME)
         };
         let mut due = self.observed_turn.take_if(&self.observed, OBSERVED_MAX, |id| !is_settling(id));
         due.extend(self.settling_turn.take_if(&self.observed, SUBSTITUTES, is_settling));
