@@ -24,7 +24,7 @@ const LISTS: [&str; 3] = [TAGS_ATTRIBUTE, ROLES_ATTRIBUTE, INACTIVE_ROLES_ATTRIB
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberMap {
     by_name: OrdMap<NodeName, Arc<Member>>,
-    /// Each member's name under each of its [keys](keys). A set for each key would take several times the memory.
+    /// Each member's name under each of its [keys](Key). A set for each key would take several times the memory.
     ///
     /// No entry has `None`, which only serves as the start of a range.
     index: OrdSet<(u64, Option<NodeName>)>,
@@ -193,7 +193,14 @@ impl MemberMap {
         }
 
         // Most keys stay, and their part of the index remains shared with earlier snapshots.
-        let [old_keys, new_keys] = [old, new].map(|member| member.map(keys).unwrap_or_default());
+        let is_alike = old.zip(new).is_some_and(|(old, new)| has_same_identity(old, new));
+        let [old_keys, new_keys] = [old, new].map(|member| {
+            let identity = member.filter(|_| !is_alike).map(identity_keys).unwrap_or_default();
+            let state = member.filter(|it| !it.is_up()).map(|it| Key::State(it.state));
+            let mut hashes = Vec::from_iter(identity.iter().chain(&state).map(Key::digest));
+            hashes.sort_unstable();
+            hashes
+        });
         for key in old_keys.iter().filter(|key| new_keys.binary_search(key).is_err()) {
             self.index.remove(&(*key, Some(name.clone())));
         }
@@ -249,12 +256,17 @@ pub(crate) fn differences<'a, V: PartialEq>(
     )
 }
 
-/// Returns the hashes of the keys that lead to a member, in order.
-fn keys(member: &Member) -> Vec<u64> {
+/// Whether two versions of a member agree in all that [`identity_keys`] reads, as they do after most changes.
+fn has_same_identity(old: &Member, new: &Member) -> bool {
+    (old.is_self, old.is_local(), &old.attributes) == (new.is_self, new.is_local(), &new.attributes)
+        && old.topologies.iter().map(|it| &it.name).eq(new.topologies.iter().map(|it| &it.name))
+}
+
+/// Returns the keys that lead to a member, apart from its state.
+fn identity_keys(member: &Member) -> Vec<Key<'_>> {
     let mut keys = Vec::from_iter(member.labels().map(Key::Label));
     keys.extend(member.is_self.then_some(Key::Own));
     keys.extend(member.is_local().then_some(Key::Local));
-    keys.extend((!member.is_up()).then_some(Key::State(member.state)));
     keys.extend(member.topologies.iter().map(|report| Key::Topology(&report.name)));
     keys.extend(member.services().map(Key::service));
 
@@ -262,10 +274,7 @@ fn keys(member: &Member) -> Vec<u64> {
     for list in LISTS {
         keys.extend(member.attributes.list(list).map(|item| Key::item(service, list, item)));
     }
-
-    let mut hashes = Vec::from_iter(keys.iter().map(Key::digest));
-    hashes.sort_unstable();
-    hashes
+    keys
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use cluster_types::{Node, NodeName, Now};
 
 use super::{
     parts::ListedBy,
-    reported_node::{Origin, ReportedNode, daemon_of},
+    reported_node::{Origin, ReportedNode, Status, daemon_of},
     topology::Topology,
 };
 
@@ -24,6 +24,16 @@ impl Topology {
         let is_named = self.get(service).is_some_and(|known| known.daemon.is_none());
         let has_daemon = !self.is_local(daemon) && self.get(daemon).is_some();
         self.spec.uses_failure_detector && has_daemon && !is_named && self.spec.allow.contains(service.host())
+    }
+
+    /// Whether another report of a running service would leave it as it is in this topology, or out of it.
+    pub(crate) fn has_placed(&self, service: &NodeName, daemon: &NodeName) -> bool {
+        let is_confirmed =
+            |it: &ReportedNode| it.status == Status::Confirmed && it.daemon.as_ref() == Some(daemon);
+        match (self.get(service), self.takes_service(service, daemon)) {
+            (Some(known), true) => is_confirmed(known),
+            (known, is_taken) => known.is_none() && !is_taken,
+        }
     }
 
     /// Whether a node is in this topology as a service, and not by the source's word.

@@ -895,7 +895,7 @@ fn at_a_start_an_empty_answer_is_unknown_until_the_registered_daemons_have_deliv
 
     let service = node("d3").attribute(crate::DAEMON_ATTRIBUTE, name("w3").as_str());
     daemon.answer("w3");
-    daemon.membership.handle_service(&name("d3"), Observation::Alive(service), &name("w3"), daemon.now);
+    daemon.membership.handle_services([(name("d3"), Observation::Alive(service))], &name("w3"), daemon.now);
     daemon.check("d", "3").check("typo", "");
 }
 

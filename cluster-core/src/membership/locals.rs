@@ -94,7 +94,7 @@ impl Membership {
 
         let node = entry.node.clone().with_erlang(false).attribute(DAEMON_ATTRIBUTE, anchor.as_str());
         let node = if entry.absence.is_some() { node.with_not_ready() } else { node };
-        self.observe_service(name, Observation::Alive(node), &anchor, now);
+        self.handle_input(now, |this| this.observe_service(name, Observation::Alive(node), &anchor, now));
     }
 
     fn replace_anchor(&mut self, entry: LocalEntry, now: Now) {

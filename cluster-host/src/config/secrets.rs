@@ -124,7 +124,7 @@ fn of_strategies(
 ) -> Vec<(String, Secret)> {
     let mut found = Vec::new();
     for (name, topology) in loaded.config.topologies.iter().filter(|(_, topology)| is_wanted(topology)) {
-        let mut value = topology.config.get(key).cloned().unwrap_or_default();
+        let Some(mut value) = topology.config.get(key).cloned() else { continue };
         if let Some(directory) = &topology.config.directory {
             FileRules::apply(directory, false, schema_for!(OneOrMany<Secret>).as_value(), &mut value);
         }

@@ -66,6 +66,9 @@ impl Allow {
     /// Returns a copy of a node with only its allowed addresses.
     #[must_use]
     pub fn restrict(&self, node: &Node) -> Node {
+        if node.addresses().all(|address| self.contains(address)) {
+            return node.clone();
+        }
         node.retain_addresses(|address| self.contains(address))
     }
 }

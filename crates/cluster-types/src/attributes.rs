@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use crate::node::{push_text, text_entries};
+use crate::node::{push_text, text_entries, values_of};
 
 /// The service that a member is an instance of.
 pub const SERVICE_ATTRIBUTE: &str = "service";
@@ -40,7 +40,7 @@ impl Attributes {
     /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
+        values_of(&self.0, key).next()
     }
 
     /// Whether an attribute has a value, as filters compare it: exactly, except that a service's name ignores case.

@@ -26,7 +26,7 @@ fn announce(cluster: &mut Scenario, service: Node) {
 }
 
 fn observe(cluster: &mut Scenario, service: &NodeName, observation: Observation) {
-    cluster.membership.handle_service(service, observation, &name("d"), cluster.now());
+    cluster.membership.handle_services([(service.clone(), observation)], &name("d"), cluster.now());
     cluster.follow();
 }
 
@@ -210,7 +210,7 @@ fn allow_limits_the_services_of_a_listed_daemon() {
         let service = Node::try_new(&format!("s@{host}")).unwrap().with_addresses(["192.0.2.1", "10.0.0.1"]);
         let name = service.name().clone();
         let alive = Observation::Alive(service.attribute(DAEMON_ATTRIBUTE, daemon.name().as_str()));
-        cluster.membership.handle_service(&name, alive, daemon.name(), cluster.now());
+        cluster.membership.handle_services([(name.clone(), alive)], daemon.name(), cluster.now());
     }
     let members = cluster.membership.snapshot().members;
     assert_eq!(members["s@10.0.0.1"].addresses.join(" "), "10.0.0.1");

@@ -124,6 +124,11 @@ impl Detector {
         self.probing.retry_time(&self.context).max(2 * peer.round_trip())
     }
 
+    /// Whether replies in general are late, so that a missing one says little about its path.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.probing.is_stretched(&self.context)
+    }
+
     /// Returns when we last heard from any member.
     pub(crate) fn received_at(&self) -> Instant {
         self.received_at

@@ -59,8 +59,8 @@ impl RemoteServices {
         self.unreported.insert(name.clone());
     }
 
-    pub(super) fn report_all_again(&mut self) {
-        self.unreported.extend(self.list.names().cloned());
+    pub(super) fn report_again_if(&mut self, is_due: impl Fn(&NodeName) -> bool) {
+        self.unreported.extend(self.list.names().filter(|name| is_due(name)).cloned());
     }
 
     pub(super) fn await_ack(&mut self, name: &NodeName) {

@@ -227,6 +227,15 @@ impl FailureDetector {
         }
     }
 
+    /// Tells the address tests where a member's daemon has answered, if it has.
+    fn follow_answer(&mut self, name: &NodeName, observation: &Observation, daemon: &NodeName) {
+        if let Observation::Alive(_) = observation
+            && let Some(address) = self.protocol.detector().and_then(|detector| detector.address(daemon))
+        {
+            self.address_tests.handle_answer(name, address);
+        }
+    }
+
     /// Schedules a warning for each newly unwatched member, and logs those that have recovered.
     fn follow_unwatched(&mut self, snapshot: &Snapshot, now: Instant) {
         if snapshot.unwatched.iter().eq(self.unwatched.keys()) {
@@ -408,28 +417,21 @@ impl FailureDetector {
     pub(super) fn take_findings(&mut self, now: Instant) -> Vec<Finding> {
         let findings = Vec::from_iter(std::iter::from_fn(|| self.protocol.poll_finding()));
         for finding in &findings {
-            let (name, observation, daemon) = match finding {
-                Finding::Observed(name, observation, _) => (name, observation, name),
-                Finding::Service(name, observation, daemon) => (name, observation, daemon),
-                Finding::Doubted(name, is_doubted) => {
-                    log_doubt(name, *is_doubted);
-                    continue;
+            match finding {
+                Finding::Observed(name, observation, _) => {
+                    self.follow_answer(name, observation, name);
+                    // A service has no secrets of its own, so only the verdict on its daemon's node says anything about them.
+                    if self.secrets.handle_verdict(name, observation.liveness(), &self.protocol, now) {
+                        self.counters.lost_after_secret_change.lock().clone_from(self.secrets.lost());
+                    }
                 }
-                _ => continue,
-            };
-            if let Observation::Alive(_) = observation
-                && let Some(address) = self.protocol.detector().and_then(|detector| detector.address(daemon))
-            {
-                self.address_tests.handle_answer(name, address);
-            }
-            // A service has no secrets of its own, so only the verdict on its daemon's node says anything about them.
-            if name != daemon {
-                continue;
-            }
-            let has_changed_losses =
-                self.secrets.handle_verdict(name, observation.liveness(), &self.protocol, now);
-            if has_changed_losses {
-                self.counters.lost_after_secret_change.lock().clone_from(self.secrets.lost());
+                Finding::Services(daemon, results) => {
+                    for (name, observation) in results {
+                        self.follow_answer(name, observation, daemon);
+                    }
+                }
+                Finding::Doubted(name, is_doubted) => log_doubt(name, *is_doubted),
+                _ => {}
             }
         }
 
