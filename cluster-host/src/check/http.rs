@@ -214,9 +214,10 @@ fn is_upgrade(requested: &Url, target: &Url) -> bool {
     requested.scheme() == "http" && target.scheme() == "https" && is_same_page
 }
 
-/// Whether a redirect leads to another page of the same host and port, by any scheme.
+/// Whether a redirect leads to another page of the same server, by any scheme. A proxy's port would be left out.
 fn is_other_page(requested: &Url, target: &Url) -> bool {
-    target.authority() == requested.authority() && target.path() != requested.path()
+    let is_same_port = target.port().is_none() || target.port() == requested.port();
+    target.host() == requested.host() && is_same_port && target.path() != requested.path()
 }
 
 /// Returns the configured headers. This blocks if it has to read a file.

@@ -28,7 +28,8 @@ pub(super) enum ShellScan {
 impl ShellScan {
     /// Whether the next word is the script, if it's this one.
     pub(super) fn is_script(self, word: &str) -> bool {
-        self == Self::Options { takes_script: true } && !is_option(word)
+        let is_operand = self == Self::Options { takes_script: true } && !is_option(word);
+        is_operand || (self != Self::Outside && word.starts_with("--command="))
     }
 
     /// Moves past a word.
@@ -82,6 +83,8 @@ mod tests {
             "docker exec db sh -c SCRIPT sh argument",
             "fish --command SCRIPT",
             "su - postgres -s /bin/sh -c SCRIPT",
+            "su - postgres --command=SCRIPT",
+            "psql --command=query",
             "flock -n /run/check.lock -c SCRIPT",
             "flock /run/check.lock sh -ec SCRIPT",
             "runuser -u postgres -- psql -c query",
@@ -93,7 +96,7 @@ mod tests {
         ] {
             let mut scan = ShellScan::default();
             for word in command.split(' ') {
-                assert_eq!(scan.is_script(word), word == "SCRIPT", "{word} in {command}");
+                assert_eq!(scan.is_script(word), word.ends_with("SCRIPT"), "{word} in {command}");
                 scan = scan.after(word);
             }
         }

@@ -18,6 +18,7 @@ fn forcing_https() -> Server {
             "/broken" | "/login" if is_forwarded => Reply::new(503, ""),
             "/moved" if is_forwarded => redirect("/broken"),
             "/named" if is_forwarded => redirect(&format!("https://{}/broken", request.headers["host"])),
+            "/portless" if is_forwarded => redirect("https://127.0.0.1/broken"),
             "/guarded" if is_forwarded => redirect("https://accounts.example/login"),
             "/slash" if is_forwarded => redirect("/slash/"),
             "/slash" => redirect("https://shop.example/slash/"),
@@ -32,7 +33,7 @@ async fn an_application_that_forces_https_is_asked_again_as_a_proxy_would() {
     let server = forcing_https();
     let ask = async |path| outcome(&format!("check.http = {:?}", server.url(path))).await;
 
-    for path in ["/broken", "/moved", "/named", "/slash"] {
+    for path in ["/broken", "/moved", "/named", "/portless", "/slash"] {
         assert!(ask(path).await.contains("HTTP status 503"), "{path}");
     }
     for path in ["/healthy", "/always", "/guarded", "/elsewhere"] {
