@@ -26,7 +26,7 @@ mod observers;
 const OBSERVED_MAX: usize = 64;
 /// How many daemons, on average, ping a peer that has no observer in each interval.
 const SUBSTITUTES: usize = 6;
-/// How long a new peer gets to find an observer that we list too. That's two polls of most sources.
+/// How long a new peer gets to find its first observer. That's two polls of most sources.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of renewals in one interval.
 const RENEWALS_MAX: usize = 16;
@@ -90,8 +90,7 @@ impl Observing {
 
         // Until their lists agree, daemons that have started together would all ping each other in every interval.
         let is_settling = |id| {
-            let added_at =
-                peers.get(id).filter(|it| it.observer() != Some(local.id)).and_then(|it| it.added_at);
+            let added_at = peers.get(id).filter(|it| it.observer().is_none()).and_then(|it| it.added_at);
             added_at.is_some_and(|at| now < at + SETTLE_TIME)
         };
         let mut due = self.observed_turn.take_if(&self.observed, OBSERVED_MAX, |id| !is_settling(id));
