@@ -6,12 +6,14 @@ use cluster_core::membership::SERVICES_WAIT_MAX;
 
 /// How long the changes get to follow their digest, on a quick network.
 const WAIT_MIN: Duration = Duration::from_millis(100);
-/// The longest time between two requests, unless round trips take longer. It's short, because under heavy loss half of the
-/// requests fail, and the services are out of date meanwhile.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+/// The time between two requests, unless round trips take longer. It's short, because under heavy loss half of the requests
+/// fail, and the services are out of date meanwhile.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// The same once the daemon is doubted, when its path is most likely broken.
+const DOUBTED_RETRY_AFTER: Duration = Duration::from_millis(500);
 /// After this many requests, the path may be dropping large datagrams, so further ones go by TCP too.
 const REQUESTS_BY_UDP: u32 = 4;
-/// How long a list may be behind. That outlasts a restart of its daemon, and ten requests at 30 % loss.
+/// How long a list may be behind. That outlasts a restart of its daemon, and a run of lost requests at 30 % loss.
 const DOUBT_AFTER: Duration = Duration::from_secs(5);
 /// How many requests must have failed by then. If we were paused ourselves, there have been fewer.
 const DOUBT_REQUESTS_MIN: u32 = 3;
@@ -45,8 +47,8 @@ impl ListRequest {
     /// Plans the next request, after one has gone out. Asking again within the `answer_time` would only slow the peer down.
     pub(super) fn postpone(&mut self, answer_time: Duration, now: Instant) {
         self.count = self.count.saturating_add(1);
-        let backoff = WAIT_MIN.saturating_mul(2_u32.saturating_pow(self.count));
-        self.due = now + backoff.min(WAIT_MAX).max(answer_time);
+        let wait = if self.is_doubtful(now) { DOUBTED_RETRY_AFTER } else { RETRY_AFTER };
+        self.due = now + wait.max(answer_time);
     }
 
     /// Whether the list has been behind for so long that it can't be relied on.
@@ -78,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_slow_peer_is_not_asked_again_before_it_can_have_answered() {
-        assert_eq!(times(Duration::from_millis(4)), [0, 200, 600, 1_100, 1_600]);
+        assert_eq!(times(Duration::from_millis(4)), [0, 200, 400, 600, 800]);
         assert_eq!(times(Duration::from_millis(1_500)), [0, 1_500, 3_000, 4_500, 6_000]);
     }
 }
