@@ -345,7 +345,8 @@ impl Checks {
         let name = &service.name;
         let served = match service.endpoints {
             None => "an error, and keep the servers that they have".to_owned(),
-            Some(endpoints) => count(endpoints, if service.stale { "stale endpoint" } else { "endpoint" }),
+            Some(endpoints @ 1..) if service.stale => count(endpoints, "stale endpoint"),
+            Some(endpoints) => count(endpoints, "endpoint"),
         };
 
         if service.up == 0 {

@@ -133,6 +133,7 @@ pub(super) fn print_table(out: &mut dyn Write, services: &[Service], colour: Col
         };
         let endpoints = match service.endpoints {
             None => "unknown".to_owned(),
+            Some(0) if service.stale => "0, stale".to_owned(),
             Some(endpoints) if service.stale => format!("{endpoints} stale"),
             Some(endpoints) => endpoints.to_string(),
         };

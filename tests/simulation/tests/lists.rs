@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_core::MemberState;
+use cluster_core::{Instances, MemberState, Selected};
 use proptest::{prelude::*, sample::select, test_runner::TestRunner};
 use simulation::Cluster;
 
@@ -177,6 +177,23 @@ fn a_list_that_large_datagrams_cannot_carry_arrives_by_tcp_or_is_doubted() {
         assert_eq!(cluster.endpoints(0, "service1"), ["10.0.0.2:8001"], "{path:?}");
         assert_eq!(cluster.endpoints(0, "typo"), [""; 0], "{path:?}");
     }
+}
+
+#[test]
+fn a_daemon_that_restarts_behind_a_small_mtu_stops_waiting_for_a_role() {
+    let mut cluster = start(1, 2, 20, seeded(1));
+    settle(&mut cluster, 0..2, 40);
+    cluster.set_services(0, 1..20);
+    cluster.drops_all_over = Some(600);
+    cluster.restart_daemon(0);
+    cluster.run_for(Duration::from_secs(12));
+
+    // After an error, a proxy would keep the former primary.
+    let (snapshot, primary) =
+        (cluster.members(0), Instances::Service { name: "service0", tag: Some("primary") });
+    let selected = Selected::new(&snapshot, primary, cluster.wall().instant).unwrap();
+    assert!(selected.endpoints.is_empty() && selected.is_stale);
+    assert_eq!(cluster.endpoints(0, "service0"), ["10.0.0.2:8000", "stale"]);
 }
 
 #[test]
