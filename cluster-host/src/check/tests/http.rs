@@ -15,14 +15,13 @@ fn forcing_https() -> Server {
         match path {
             "/elsewhere" => redirect("https://shop.example/login"),
             "/healthy" if is_forwarded => Reply::ok(""),
-            "/broken" | "/login" if is_forwarded => Reply::new(503, ""),
+            "/broken" | "/login" | "/slash/" if is_forwarded => Reply::new(503, ""),
             "/moved" if is_forwarded => redirect("/broken"),
             "/named" if is_forwarded => redirect(&format!("https://{}/broken", request.headers["host"])),
             "/portless" if is_forwarded => redirect("https://127.0.0.1/broken"),
             "/guarded" if is_forwarded => redirect("https://accounts.example/login"),
             "/slash" if is_forwarded => redirect("/slash/"),
             "/slash" => redirect("https://shop.example/slash/"),
-            "/slash/" if is_forwarded => Reply::new(503, ""),
             _ => redirect(&format!("https://shop.example{path}")),
         }
     })
