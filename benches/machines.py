@@ -325,6 +325,8 @@ class Site(Cluster, ABC):
     title: str
     server_count = 0
     tolerated = (OSError, http.client.HTTPException)
+    # Linux gives this to a machine with 8 GiB of memory.
+    socket_table_entries = 65_536
 
     def __init__(self, shape: Shape, options: argparse.Namespace) -> None:
         # Real machines don't wait for each other's disk.

@@ -27,7 +27,7 @@ WATCHER, MACHINE = 0, 1
 SERVICES = 256
 FIRST_PORT = 9000
 TIMED_PORT = 8080
-COMMON = f'secret = "{"ab" * 32}"\nseeds = ["{address(WATCHER)}"]\n'
+COMMON = f'cluster = "lab"\nsecret = "{"ab" * 32}"\nseeds = ["{address(WATCHER)}"]\n'
 # Each kind's check, given the service's `port`, and `code`, which makes a command hang or not.
 CHECKS = {
     "http": 'http = "/health"',

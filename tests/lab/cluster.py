@@ -28,6 +28,7 @@ class Cluster(ExitStack):
 
     wait_seconds_max: float = 120
     poll_seconds = 0.05
+    socket_table_entries = 0
     # The errors that `wait_until` takes for a program that isn't ready yet.
     tolerated: tuple[type[Exception], ...] = ()
 
@@ -38,7 +39,7 @@ class Cluster(ExitStack):
         self.spawned: list[subprocess.Popen] = []
         self.callback(self.end_all)
         if machines:
-            self.network = Network(machines)
+            self.network = Network(machines, socket_table_entries=self.socket_table_entries)
 
     def start_daemon(
         self, name: object, build: Build, config: str, *arguments: Word, under: Sequence[Word] = (), **options: Any

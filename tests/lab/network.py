@@ -46,13 +46,16 @@ def start_delay(protocols, seconds_min, seconds_max):
 class Network:
     """One machine for each node. Creating it moves this process into the namespace of the bridge."""
 
-    def __init__(self, size, subnet=SUBNET):
+    def __init__(self, size, subnet=SUBNET, socket_table_entries: int = 0):
         self.subnet = subnet
         self.nodes = range(size)
         # The root of a user namespace could not return to the namespace of the machine.
         enter_new_namespace()
         self.bridge = Namespace()
         self.bridge.enter()
+        # By default, all machines share the kernel's table of TCP sockets, and pay for each other's when they list theirs.
+        if socket_table_entries:
+            self.bridge.set("ipv4/tcp_child_ehash_entries", socket_table_entries)
         self.machines = [self.add_machine(node) for node in self.nodes]
         # For each node, the namespace of its processes: its machine, or a container.
         self.namespaces = list(self.machines)
