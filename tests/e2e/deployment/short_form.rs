@@ -188,7 +188,7 @@ fn long_an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_name
     lab::run(2, |lab| {
         for (machine, listen, reason, fix) in [
             (1, [127, 0, 0, 1], "refused", "let it listen at 0.0.0.0:8080"),
-            (2, [0, 0, 0, 0], "404", "set `check.http` to a path that the application serves"),
+            (2, [0, 0, 0, 0], "404", "change the check's path to one that the application serves"),
         ] {
             let status = if machine == 1 { 200 } else { 404 };
             let _server = lab.within(machine, || {
