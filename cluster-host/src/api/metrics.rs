@@ -124,6 +124,12 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "Errors in the tables and files of services, which keep their last good options or aren't running.",
         float(counters.service_errors.load(Relaxed)),
     );
+    let problems = counters.engine.problems.current().into_iter();
+    metrics.gauge(
+        "cluster_problems",
+        "Nodes, services or files that have a lasting problem, by its kind. `cluster-host status` names them.",
+        problems.map(|(kind, subjects)| ([("kind", kind.label)], float(subjects.len() as u64))),
+    );
     metrics.single_gauge(
         "cluster_restart_at_risk",
         "1 if a restart of the daemon would fail, or would not give back the same cluster.",

@@ -15,10 +15,7 @@ use cluster_core::{
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
-use libcluster_engine::{
-    AddressProblem, Counters, DOUBTED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, RequestedServices,
-    SECRET_CHANGE_HELP, UNWATCHED_HELP,
-};
+use libcluster_engine::{ProblemKind, RequestedServices, Subjects};
 use semver::Version;
 
 use super::backend::Backend;
@@ -29,7 +26,7 @@ use crate::{
     text::{count, few, prefixed},
 };
 
-/// How many different reasons are shown for members that aren't up, so that they don't crowd out the other warnings.
+/// How many different reasons are shown for one kind of problem, so that they don't crowd out the other warnings.
 const REASONS_MAX: usize = 10;
 
 /// The checks so far.
@@ -56,10 +53,11 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     for check in file_checks {
         checks.add(check);
     }
-    checks.add_secret_change(&backend.counters().engine, &snapshot);
+    for (kind, subjects) in backend.counters().engine.problems.current() {
+        checks.add_problem(kind, &subjects);
+    }
     checks.add_daemon(backend).await;
     let requested = backend.counters().engine.requested_services().among(&snapshot);
-    checks.add_paths(&backend.counters().engine, &requested, &snapshot);
     for topology in backend.topologies() {
         checks.add_topology(&topology);
     }
@@ -175,19 +173,28 @@ impl Checks {
         }
     }
 
-    /// Only this daemon knows that its secret has changed. To all others, it merely seems to hang.
-    fn add_secret_change(&mut self, counters: &Counters, snapshot: &Snapshot) {
-        let lost = few(counters
-            .lost_after_secret_change()
-            .iter()
-            .filter(|name| snapshot.members.contains_key(*name)));
-        if !lost.is_empty() {
-            let details = format!("no answer since this daemon's secret changed: {lost}");
-            self.add(Check::warn("secret", details, SECRET_CHANGE_HELP));
+    /// Adds one warning for the subjects that have the same details.
+    fn add_problem(&mut self, kind: &ProblemKind, subjects: &Subjects) {
+        let mut by_details = BTreeMap::<_, Vec<_>>::new();
+        for (subject, details) in subjects {
+            let details = details.as_ref().map(|it| (it.message(), it.help()));
+            by_details.entry(details).or_default().push(subject);
+        }
+
+        let mut groups = by_details.into_iter();
+        for (details, names) in groups.by_ref().take(REASONS_MAX) {
+            let cause = details.map(|(message, _)| format!(" ({message})")).unwrap_or_default();
+            let help = details.and_then(|(_, help)| help).unwrap_or(kind.help);
+            self.add(Check::warn(kind.check, format!("{}: {}{cause}", kind.message, few(names)), help));
+        }
+        let remaining = few(groups.flat_map(|(_, names)| names));
+        if !remaining.is_empty() {
+            let details = format!("{}: {remaining} (for other reasons)", kind.message);
+            self.add(Check::warn(kind.check, details, kind.help));
         }
     }
 
-    /// Checks the daemon's plugins, hooks, failure detector and DNS server.
+    /// Checks the daemon's plugins, hooks and DNS server.
     async fn add_daemon(&mut self, backend: &Arc<dyn Backend>) {
         let (registry, uses) = backend.plugins().await;
         for plugin in plugin_list(&registry, None).plugins {
@@ -216,11 +223,6 @@ impl Checks {
             }
         }
 
-        let conflicts = backend.counters().engine.name_conflicts();
-        for conflict in conflicts {
-            self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
-        }
-
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
             let details =
                 "some members have a host name that doesn't resolve, so DNS can't return their addresses";
@@ -232,39 +234,6 @@ impl Checks {
         }
         if let Some(details) = backend.counters().incomplete_answer() {
             self.add(Check::warn("dns", details, INCOMPLETE_ANSWER_HELP));
-        }
-    }
-
-    /// Warns about the members that this machine's clients may not reach, unless they have no use for them.
-    fn add_paths(&mut self, counters: &Counters, requested: &RequestedServices, snapshot: &Snapshot) {
-        // This reads all members, so it only runs if there is a problem.
-        let needed = LazyCell::new(|| requested.needed(snapshot.members.values().map(AsRef::as_ref)));
-        let matters = |name: &NodeName| needed.contains(name);
-
-        let relayed = few(counters.relayed_members().iter().filter(|name| matters(name)));
-        if !relayed.is_empty() {
-            self.add(Check::warn(
-                "members",
-                format!("only reachable through other members: {relayed}"),
-                "allow the failure detector's port between all machines; 'cluster-host doctor' tests each path",
-            ));
-        }
-
-        let without_udp = few(counters.members_without_udp().iter().filter(|name| matters(name)));
-        if !without_udp.is_empty() {
-            self.add(Check::warn("members", format!("only reachable by TCP: {without_udp}"), ONLY_TCP_HELP));
-        }
-
-        let mut by_problem: BTreeMap<AddressProblem, Vec<NodeName>> = BTreeMap::new();
-        for (name, problem) in counters.misaddressed_members() {
-            if matters(&name) {
-                by_problem.entry(problem).or_default().push(name);
-            }
-        }
-        for (problem, names) in by_problem {
-            // `doctor` fails a check named "addresses". A shadowed endpoint does answer, and may be the right one.
-            let check = if problem == AddressProblem::Shadowed { "endpoints" } else { "addresses" };
-            self.add(Check::warn(check, format!("{}: {}", problem.message(), few(names)), problem.help()));
         }
     }
 
@@ -299,16 +268,6 @@ impl Checks {
             others.retain(|it| it.reason_code() != Some(ReasonCode::Draining) || !it.is_nearby(&hosts));
         }
         self.add_not_up(others);
-
-        if !snapshot.doubted_daemons().is_empty() {
-            let names = few(snapshot.doubted_daemons().iter());
-            let details = format!("the list of services is out of date for: {names}");
-            self.add(Check::warn("members", details, DOUBTED_HELP));
-        }
-        if !snapshot.unwatched.is_empty() {
-            let details = format!("not watched by the failure detector: {}", few(snapshot.unwatched.iter()));
-            self.add(Check::warn("members", details, UNWATCHED_HELP));
-        }
     }
 
     /// Adds one warning for each reason, starting with whatever went wrong first.

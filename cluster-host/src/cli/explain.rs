@@ -17,7 +17,7 @@ use cluster_core::{
     Attempt, ConnectionDetails, ConnectionState, Event, Explanation, Health, Member, MemberState, NodeName,
     Obstacle, Reason, ReportDetails, Suspicion, TopologyName, host_and_port,
 };
-use libcluster_engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
+use libcluster_engine::{ISOLATED_HELP, ONLY_TCP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -313,7 +313,7 @@ fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemT
     let Some(liveness) = known.failure_detector else { return Ok(()) };
     writeln!(out, "\nfailure detector\n  {liveness}{}", prefixed(" at ", known.failure_detector_address))?;
     if known.answers_only_by_tcp {
-        writeln!(out, "    it answers only by TCP: {ONLY_TCP_HELP}")?;
+        writeln!(out, "    it answers only by TCP: {}", ONLY_TCP.help)?;
     }
     if let Some(wait) = known.damped_until.and_then(|at| until(at, now)) {
         writeln!(out, "    it was unreachable repeatedly; if it keeps answering, it is up in {wait}")?;

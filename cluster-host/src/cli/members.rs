@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use clap::Args;
 use cluster_client::{MemberFilter, Members, Topology};
 use cluster_core::{Health, ReasonCode};
-use libcluster_engine::{ISOLATED_HELP, UNWATCHED_HELP};
+use libcluster_engine::{ISOLATED_HELP, UNWATCHED};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -76,7 +76,7 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     }
     if !members.unwatched.is_empty() {
         let names = few(&members.unwatched);
-        writeln!(out, "\nnot watched by the failure detector: {}\n  {UNWATCHED_HELP}", plain(&names))?;
+        writeln!(out, "\n{}: {}\n  {}", UNWATCHED.message, plain(&names), UNWATCHED.help)?;
     }
     for topology in &topologies {
         if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {

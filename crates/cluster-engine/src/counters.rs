@@ -1,15 +1,15 @@
 //! Counters for the metrics that cannot be computed from the current members, such as events and datagrams.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use cluster_core::{Event, EventKind, Instances, NodeName, membership::Dials};
+use cluster_core::{Event, EventKind, Instances, membership::Dials};
 use cluster_detector::{DatagramResult, SuspicionEvent};
 use parking_lot::Mutex;
 
-use crate::{address_problem::AddressProblem, requested_services::RequestedServices};
+use crate::{problems::Problems, requested_services::RequestedServices};
 
 /// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
@@ -34,14 +34,11 @@ pub struct Counters {
     pub datagrams: Tally,
     /// The suspicions that were raised, refuted and confirmed.
     pub suspicions: Tally,
+    /// The problems that last.
+    pub problems: Problems,
     requested_services: Mutex<RequestedServices>,
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
-    pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
-    pub(crate) members_without_udp: Mutex<BTreeSet<NodeName>>,
-    pub(crate) misaddressed_members: Mutex<BTreeMap<NodeName, AddressProblem>>,
-    pub(crate) lost_after_secret_change: Mutex<BTreeSet<NodeName>>,
-    name_conflicts: Mutex<Vec<String>>,
 }
 
 /// One counter for each of a fixed list of labels.
@@ -57,11 +54,7 @@ impl Default for Counters {
             requested_services: Mutex::default(),
             dials: Mutex::default(),
             connector_restarts: Mutex::default(),
-            name_conflicts: Mutex::default(),
-            relayed_members: Mutex::default(),
-            members_without_udp: Mutex::default(),
-            lost_after_secret_change: Mutex::default(),
-            misaddressed_members: Mutex::default(),
+            problems: Problems::default(),
         }
     }
 }
@@ -85,31 +78,6 @@ impl Counters {
     /// Returns how often each connector has restarted.
     pub fn connector_restarts(&self) -> BTreeMap<String, u64> {
         self.connector_restarts.lock().clone()
-    }
-
-    /// Returns the members that have lastingly answered only through others.
-    pub fn relayed_members(&self) -> BTreeSet<NodeName> {
-        self.relayed_members.lock().clone()
-    }
-
-    /// Returns the members that only answer over TCP.
-    pub fn members_without_udp(&self) -> BTreeSet<NodeName> {
-        self.members_without_udp.lock().clone()
-    }
-
-    /// Returns the members whose daemons answer, but whose endpoints probably don't lead to them.
-    pub fn misaddressed_members(&self) -> BTreeMap<NodeName, AddressProblem> {
-        self.misaddressed_members.lock().clone()
-    }
-
-    /// Returns the nodes that stopped answering soon after this node's secret changed, and haven't answered since.
-    pub fn lost_after_secret_change(&self) -> BTreeSet<NodeName> {
-        self.lost_after_secret_change.lock().clone()
-    }
-
-    /// Describes each node name that two running nodes use.
-    pub fn name_conflicts(&self) -> Vec<String> {
-        self.name_conflicts.lock().clone()
     }
 
     /// Counts published events.
@@ -150,11 +118,6 @@ impl Counters {
     pub fn dials(&self) -> [(&'static str, u64); 2] {
         let dials = *self.dials.lock();
         [("connected", dials.connected), ("failed", dials.failed)]
-    }
-
-    /// Sets the name conflicts, and returns the previous ones.
-    pub(crate) fn replace_name_conflicts(&self, conflicts: Vec<String>) -> Vec<String> {
-        std::mem::replace(&mut *self.name_conflicts.lock(), conflicts)
     }
 }
 

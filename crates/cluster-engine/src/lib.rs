@@ -13,7 +13,6 @@
 
 #![forbid(unsafe_code)]
 
-mod address_problem;
 mod builder;
 mod check;
 pub mod clock;
@@ -32,6 +31,7 @@ pub mod limits;
 mod machine_hold;
 pub mod net;
 mod platform;
+mod problems;
 mod requested_services;
 mod restart;
 mod retention;
@@ -45,12 +45,11 @@ pub use cluster_core::{HoldName, membership::ConnectionLifetime};
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
-    address_problem::AddressProblem,
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        DOUBTED_HELP, ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SavedNode, Stop,
-        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, room_problem, seed_addresses,
+        ISOLATED_HELP, ONLY_TCP, SavedNode, Stop, UNSUPPORTED_HELP, UNWATCHED, UpdateError, room_problem,
+        seed_addresses,
     },
     counters::{Counters, Tally},
     desired::{
@@ -65,6 +64,7 @@ pub use self::{
     holds::{HoldStore, Holds},
     identity::Identity,
     machine_hold::MachineHold,
+    problems::{ProblemKind, Problems, Subjects},
     requested_services::RequestedServices,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},

@@ -21,7 +21,7 @@ pub enum RequestedServices {
 
 impl RequestedServices {
     /// Whether a problem with a member's addresses deserves a warning. Until somebody names a service, any member may matter.
-    pub fn covers(&self, member: &Member) -> bool {
+    fn covers(&self, member: &Member) -> bool {
         match self {
             Self::Named(names) if !names.is_empty() => {
                 member.services().any(|name| names.contains(&name.to_ascii_lowercase()))

@@ -410,7 +410,7 @@ fn long_gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown()
         );
         assert_eq!(first.topology("t")["unwatched"], serde_json::json!([nodes[2]]));
         first.wait_for("the log", || {
-            first.log().contains("node not watched by the failure detector").then_some(())
+            first.log().contains("not watched by the failure detector").then_some(())
         });
     });
 }
@@ -435,7 +435,7 @@ fn long_without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_no
             for node in &nodes[..5] {
                 wait_state(slice::from_ref(host), node, "up", "");
             }
-            host.wait_for("the warning", || host.log().contains("node answers only by TCP").then_some(()));
+            host.wait_for("the warning", || host.log().contains("only reachable by TCP").then_some(()));
             let status = outcome(&host.cli("status")).1;
             assert!(status.contains("only reachable by TCP: n"), "{status}");
             let view = host.view();

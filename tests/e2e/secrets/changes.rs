@@ -119,6 +119,6 @@ fn long_a_correct_rotation_is_not_blamed_for_a_member_that_hangs_afterwards() {
     for host in [a, b] {
         host.wait("the report", |view| !view.up().contains(NODES[2]));
         assert!(!status(host).contains("secret changed"), "{}", status(host));
-        assert!(!host.log().contains("lost after the secret changed"));
+        assert!(!host.log().contains("no answer since this daemon's secret changed"));
     }
 }

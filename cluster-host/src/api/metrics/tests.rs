@@ -29,6 +29,7 @@ fn full() -> FakeHost {
     ]);
     fake.counters.engine.dialed(Dials { connected: 5, failed: 6 });
     fake.counters.engine.connector_restarted("tcp");
+    fake.counters.engine.problems.replace_names(&libcluster_engine::ONLY_TCP, ["n1@10.0.0.7"]);
     fake.counters.reloaded(true);
     fake.counters.reloaded(false);
     let directory = tempfile::tempdir().unwrap();

@@ -6,10 +6,12 @@
 mod address_tests;
 mod guard;
 mod inspection;
+mod problems;
 mod secrets;
 mod seeds;
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -23,10 +25,22 @@ use cluster_core::{
 use cluster_detector::{
     Action, Description, Detector, Finding, Options, Protocol, QueuedDatagrams, Sessions, Version,
 };
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
-use self::{address_tests::AddressTests, guard::GuardedDials, secrets::SecretsInUse, seeds::SeedLists};
-pub use self::{secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
+use self::{
+    address_tests::AddressTests,
+    guard::GuardedDials,
+    problems::{
+        DOUBTED, LOST_WITH_SECRET, NAME_CONFLICT, RELAYED, SHADOWED, UNANNOUNCED_NETWORK,
+        UNREACHABLE_ADDRESSES,
+    },
+    secrets::SecretsInUse,
+    seeds::SeedLists,
+};
+pub use self::{
+    problems::{ONLY_TCP, UNWATCHED},
+    seeds::seed_addresses,
+};
 use super::{
     input::{AddressOutcome, DetectorInput},
     output::{DetectorOutput, HostLookup, Peers},
@@ -38,15 +52,6 @@ use crate::{
     net::{InterfaceAddress, Interfaces},
 };
 
-/// Advice for a member that is up, but doesn't answer the detector.
-pub const UNWATCHED_HELP: &str =
-    "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
-/// Advice for two running daemons with the same node name.
-pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own `name`";
-/// Advice for a member that only answers over TCP.
-pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
-/// Advice for a daemon whose list of services doesn't arrive.
-pub const DOUBTED_HELP: &str = "check that the path from that machine carries packets of 1,280 bytes, and that its daemon isn't overloaded";
 /// Advice for a daemon that shares no protocol version with this one.
 pub const UNSUPPORTED_HELP: &str =
     "upgrade the older daemon; until then, the two daemons cannot watch each other";
@@ -87,8 +92,10 @@ pub(super) struct FailureDetector {
     refresh_at: Instant,
     /// When we last discarded the queued datagrams.
     discarded_at: Option<Instant>,
-    /// Unwatched members. Each has the time its warning is due, or `None` once it's logged.
-    unwatched: BTreeMap<NodeName, Option<Instant>>,
+    /// The members as they were last published.
+    published: Snapshot,
+    /// Unwatched members, each with the time from which that's a problem.
+    unwatched: BTreeMap<NodeName, Instant>,
     /// Addresses whose unsupported version we have already logged.
     unsupported: BTreeSet<SocketAddr>,
     counters: Arc<Counters>,
@@ -129,6 +136,7 @@ impl FailureDetector {
             subnets: Vec::new(),
             refresh_at: now + REFRESH_INTERVAL,
             discarded_at: None,
+            published: Snapshot::default(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
             counters,
@@ -161,7 +169,7 @@ impl FailureDetector {
         }
         self.protocol.set_local_hosts(ips);
         self.subnets.clone_from(&interfaces.addresses);
-        self.publish_misaddressed(now);
+        self.publish_paths(now);
     }
 
     /// Extracts what discovery needs from a strategy's report: seeds, and the addresses in heartbeats.
@@ -204,7 +212,10 @@ impl FailureDetector {
         now: Instant,
     ) {
         self.protocol.follow(events, snapshot, membership, now);
-        self.follow_unwatched(snapshot, now);
+        self.published = snapshot.clone();
+        self.follow_unwatched(now);
+        self.publish_lost();
+        self.counters.problems.replace_names(&DOUBTED, snapshot.doubted_daemons().iter());
         for event in events {
             if let Some(name) = &event.node {
                 self.follow_addresses(name, event.member.as_ref(), membership);
@@ -236,23 +247,17 @@ impl FailureDetector {
         }
     }
 
-    /// Schedules a warning for each newly unwatched member, and logs those that have recovered.
-    fn follow_unwatched(&mut self, snapshot: &Snapshot, now: Instant) {
-        if snapshot.unwatched.iter().eq(self.unwatched.keys()) {
+    fn follow_unwatched(&mut self, now: Instant) {
+        let unwatched = &self.published.unwatched;
+        if unwatched.iter().eq(self.unwatched.keys()) {
             return;
         }
 
-        for (node, warn_at) in self.unwatched.extract_if(.., |name, _| !snapshot.unwatched.contains(name)) {
-            // Only announce the recovery if we warned, and if the node didn't simply go away.
-            if warn_at.is_none() && self.protocol.detector().is_some_and(|it| it.is_alive(&node)) {
-                info!(%node, "node watched by the failure detector");
-            }
+        self.unwatched.retain(|name, _| unwatched.contains(name));
+        for node in unwatched.iter() {
+            self.unwatched.entry(node.clone()).or_insert(now + UNWATCHED_TIME_MIN);
         }
-
-        let warn_at = now + UNWATCHED_TIME_MIN;
-        for node in snapshot.unwatched.iter() {
-            self.unwatched.entry(node.clone()).or_insert(Some(warn_at));
-        }
+        self.publish_unwatched(now);
     }
 
     /// Whether there is a guard that can rule on dials, which it can't until the local node is described.
@@ -353,7 +358,7 @@ impl FailureDetector {
         let was_silent = self.address_tests.is_silent(name);
         let tested = self.address_tests.handle_outcome(name, outcome, is_relayed);
         if self.address_tests.is_silent(name) != was_silent {
-            self.publish_misaddressed(now);
+            self.publish_paths(now);
         }
         tested
     }
@@ -422,7 +427,7 @@ impl FailureDetector {
                     self.follow_answer(name, observation, name);
                     // A service has no secrets of its own, so only the verdict on its daemon's node says anything about them.
                     if self.secrets.handle_verdict(name, observation.liveness(), &self.protocol, now) {
-                        self.counters.lost_after_secret_change.lock().clone_from(self.secrets.lost());
+                        self.publish_lost();
                     }
                 }
                 Finding::Services(daemon, results) => {
@@ -430,7 +435,6 @@ impl FailureDetector {
                         self.follow_answer(name, observation, daemon);
                     }
                 }
-                Finding::Doubted(name, is_doubted) => log_doubt(name, *is_doubted),
                 _ => {}
             }
         }
@@ -452,7 +456,7 @@ impl FailureDetector {
         if uses_tcp { now + TCP_GOODBYE_TIME } else { now }
     }
 
-    /// Does the periodic housekeeping: looks up the seeds, saves peers and logs lasting problems.
+    /// Does the periodic housekeeping: looks up the seeds, saves peers and finds lasting problems.
     fn refresh(&mut self, now: Instant) {
         self.refresh_at = now + REFRESH_INTERVAL;
         self.outputs.shrink_to_fit();
@@ -471,58 +475,48 @@ impl FailureDetector {
             warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
         }
 
-        for (node, warn_at) in &mut self.unwatched {
-            if warn_at.take_if(|at| *at <= now).is_some() {
-                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
-            }
-        }
-
+        self.publish_unwatched(now);
         self.save_peers(now);
-        let Some(detector) = self.protocol.detector() else { return };
+        if self.protocol.detector().is_none() {
+            return;
+        }
         self.seeds.refresh();
 
-        *self.counters.relayed_members.lock() = detector.relayed(now).cloned().collect();
-
-        let conflicts = Vec::from_iter(self.protocol.name_conflicts().iter().map(ToString::to_string));
-        let logged = self.counters.replace_name_conflicts(conflicts.clone());
-        for conflict in conflicts.iter().filter(|conflict| !logged.contains(conflict)) {
-            warn!(conflict, help = NAME_CONFLICT_HELP, "node name is used twice");
-        }
-
+        self.publish_paths(now);
+        self.counters.problems.replace_names(&NAME_CONFLICT, self.protocol.name_conflicts());
         if let Some(guard) = &mut self.guard {
             guard.log_obstacles(&self.protocol, now);
         }
-
-        let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
-        let logged = std::mem::replace(&mut *self.counters.members_without_udp.lock(), without_udp.clone());
-        for node in without_udp.difference(&logged) {
-            warn!(%node, help = ONLY_TCP_HELP, "node answers only by TCP");
-        }
-        for node in logged.difference(&without_udp).filter(|node| detector.is_alive(node)) {
-            info!(%node, "node answers by UDP again");
-        }
     }
 
-    /// Shows the members whose endpoints probably don't lead to them, and logs the new ones.
-    fn publish_misaddressed(&self, now: Instant) {
+    fn publish_unwatched(&self, now: Instant) {
+        let lasting = self.unwatched.iter().filter(|(_, from)| **from <= now);
+        self.counters.problems.replace_names(&UNWATCHED, lasting.map(|(name, _)| name));
+    }
+
+    fn publish_lost(&self) {
+        let members = self.secrets.lost().iter().filter(|name| self.published.members.contains_key(*name));
+        self.counters.problems.replace_names(&LOST_WITH_SECRET, members);
+    }
+
+    /// Publishes the members that this machine's clients may not reach, unless they have no use for them.
+    fn publish_paths(&self, now: Instant) {
         let Some(detector) = self.protocol.detector() else { return };
-        let requested = self.counters.requested_services();
-        let problems = self.address_tests.problems(detector, &self.subnets, now);
+        // This reads all members, so it only runs if there is a problem.
+        let needed = LazyCell::new(|| {
+            let requested = self.counters.requested_services().among(&self.published);
+            requested.needed(self.published.members.values().map(AsRef::as_ref))
+        });
+        let is_needed = |name: &&NodeName| needed.contains(*name);
 
-        let mut published = self.counters.misaddressed_members.lock();
-        for (member, problem) in &problems {
-            if published.get(&member.name) != Some(problem) && requested.covers(member) {
-                warn!(node = %member.name, details = problem.message(), help = problem.help(), "clients may not reach a node");
-            }
+        let problems = &self.counters.problems;
+        problems.replace_names(&RELAYED, detector.relayed(now).filter(is_needed));
+        problems.replace_names(&ONLY_TCP, detector.without_udp().filter(is_needed));
+
+        let misaddressed = self.address_tests.problems(detector, &self.subnets, now);
+        for kind in [&UNANNOUNCED_NETWORK, &UNREACHABLE_ADDRESSES, &SHADOWED] {
+            let members = misaddressed.iter().filter(|(_, found)| *found == kind);
+            problems.replace_names(kind, members.map(|(member, _)| &member.name).filter(is_needed));
         }
-        *published = problems.into_iter().map(|(member, problem)| (member.name.clone(), problem)).collect();
-    }
-}
-
-fn log_doubt(node: &NodeName, is_doubted: bool) {
-    if is_doubted {
-        warn!(%node, help = DOUBTED_HELP, "daemon's list of services is out of date");
-    } else {
-        info!(%node, "daemon's list of services is no longer awaited");
     }
 }

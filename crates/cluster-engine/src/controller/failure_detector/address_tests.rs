@@ -19,10 +19,11 @@ use std::{
 use cluster_core::{Member, NodeName, membership::TestedHosts};
 use cluster_detector::{ADDRESSES_MAX, Detector};
 
+use super::problems::{SHADOWED, UNANNOUNCED_NETWORK, UNREACHABLE_ADDRESSES};
 use crate::{
-    address_problem::AddressProblem,
     controller::{input::AddressOutcome, output::AddressTest},
     net::{InterfaceAddress, host_and_port},
+    problems::ProblemKind,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -80,16 +81,12 @@ impl MemberPaths {
     }
 
     /// Returns what is wrong with the member's addresses. `direct` is where the detector reaches it without a witness.
-    fn problem(&self, direct: Option<IpAddr>, subnets: &[InterfaceAddress]) -> Option<AddressProblem> {
+    fn problem(&self, direct: Option<IpAddr>, subnets: &[InterfaceAddress]) -> Option<&'static ProblemKind> {
         let is_on_our_network = |ip: IpAddr| subnets.iter().any(|own| own.address.contains(&ip));
 
         if self.are_all_silent {
             let shares_a_network = direct.is_some_and(is_on_our_network);
-            return Some(if shares_a_network {
-                AddressProblem::UnannouncedNetwork
-            } else {
-                AddressProblem::Unreachable
-            });
+            return Some(if shares_a_network { &UNANNOUNCED_NETWORK } else { &UNREACHABLE_ADDRESSES });
         }
 
         // Anyone can answer a test, but only the member itself can answer the detector.
@@ -98,7 +95,7 @@ impl MemberPaths {
         if !self.are_endpoints || is_proven || is_on_our_network(direct) {
             return None;
         }
-        is_on_our_network(self.endpoint()?).then_some(AddressProblem::Shadowed)
+        is_on_our_network(self.endpoint()?).then_some(&SHADOWED)
     }
 
     /// Returns the address that clients get while the detector has heard the member at none of them.
@@ -155,7 +152,7 @@ impl AddressTests {
         detector: &Detector,
         subnets: &[InterfaceAddress],
         now: Instant,
-    ) -> Vec<(&Member, AddressProblem)> {
+    ) -> Vec<(&Member, &'static ProblemKind)> {
         let mut problems = Vec::new();
         for paths in self.members.values().filter(|paths| detector.is_alive(&paths.daemon)) {
             if let Some(problem) = paths.problem(direct_address(detector, &paths.daemon, now), subnets) {

@@ -8,11 +8,7 @@ use std::{
 
 use cluster_core::{Liveness, NodeName};
 use cluster_detector::Protocol;
-use tracing::{info, warn};
-
-/// Advice for members that stopped answering when the secret changed.
-pub const SECRET_CHANGE_HELP: &str = "if they don't have the new secret, restore the previous one; then rotate it with \
-     secret = [OLD, NEW], [NEW, OLD] and NEW, and finish each step on every machine before the next";
+use tracing::info;
 
 /// How long after the detector's timeout a lost member is still put down to the change. A daemon whose port is open gets
 /// a few seconds more, and a large cluster is lost a few members at a time.
@@ -93,9 +89,6 @@ impl SecretsInUse {
             return false;
         }
 
-        if self.lost.is_empty() {
-            warn!(node = %name, help = SECRET_CHANGE_HELP, "node lost after the secret changed");
-        }
         self.lost.insert(name.clone())
     }
 
