@@ -1,5 +1,6 @@
 //! The desired state: everything that the engine should run. Building it starts nothing and changes nothing.
 
+mod claims;
 mod detector;
 mod node;
 mod plugin;
@@ -18,6 +19,7 @@ use cluster_types::{LocalNode, Secret};
 
 use self::secret::SECRET_OPTION;
 pub use self::{
+    claims::{Claim, Claims, Clash, endpoints},
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
     node::{DesiredNode, NodeProblem, node_problems},
     plugin::{ResolvedPlugin, Surroundings},

@@ -53,9 +53,9 @@ pub use self::{
     },
     counters::{Counters, Tally},
     desired::{
-        DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions, DisconnectAfter,
-        ErlangNode, NodeProblem, ResolvedPlugin, Seeds, Sources, Surroundings, TopologyChange, UNPROTECTED,
-        node_problems, secrets_config, split_seeds,
+        Claim, Claims, Clash, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
+        DisconnectAfter, ErlangNode, NodeProblem, ResolvedPlugin, Seeds, Sources, Surroundings,
+        TopologyChange, UNPROTECTED, endpoints, node_problems, secrets_config, split_seeds,
     },
     driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},

@@ -1,13 +1,10 @@
 //! Decides which services run, and with which options, if they can't all have what they ask for.
 //!
-//! Two nodes can't share a name, and two instances of one service can't share an address and port, since a drain of one would
-//! leave the other serving there. Whoever has a name, an address or one of the places keeps it.
+//! Whoever has a name, an address or one of the places keeps it.
 
-use std::collections::BTreeMap;
-
-use cluster_core::NodeName;
+use cluster_core::LocalKey;
 use cluster_sdk::config::ConfigError;
-use libcluster_engine::limits::SERVICES_MAX;
+use libcluster_engine::{Claim, Claims, Clash};
 
 use crate::config::NodeConfig;
 
@@ -48,20 +45,6 @@ pub(super) enum Options {
     LastGood,
 }
 
-/// Something that only one node can have.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Claim {
-    Name(NodeName),
-    Endpoint { service: String, host: String, port: u16 },
-}
-
-/// The claims that have been granted, each with its service's name, or `None` for `[node]`.
-#[derive(Debug, Default)]
-struct Granted<'a> {
-    claims: BTreeMap<Claim, Option<&'a str>>,
-    services: usize,
-}
-
 /// Returns each applicant's admission. The daemon can't run without its `own` node, so that always wins.
 pub(super) fn admit(own: Option<&NodeConfig>, applicants: &[Applicant<'_>]) -> Vec<Admission> {
     let mut entries = Vec::from_iter(applicants.iter().map(|applicant| (applicant, Admission::default())));
@@ -74,9 +57,9 @@ pub(super) fn admit(own: Option<&NodeConfig>, applicants: &[Applicant<'_>]) -> V
 
 /// Goes through the applicants once. Returns `false` as soon as a running one is refused a change.
 fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission)]) -> bool {
-    let mut granted = Granted::default();
+    let mut granted = Claims::default();
     if let Some(own) = own {
-        granted.add(None, own);
+        granted.add(&LocalKey::ANCHOR, claims(own));
     }
 
     let mut queue = Vec::from_iter(entries);
@@ -88,7 +71,7 @@ fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission
         if let Some(wanted) = applicant.wanted
             && admission.clash.is_none()
         {
-            match granted.admit(applicant.name, wanted) {
+            match grant(&mut granted, applicant.name, wanted) {
                 Ok(()) => admission.options = Some(Options::Wanted),
                 Err(clash) => admission.clash = Some(clash),
             }
@@ -101,7 +84,7 @@ fn try_admit(own: Option<&NodeConfig>, entries: &mut [(&Applicant<'_>, Admission
         }
 
         if let Some(last_good) = applicant.last_good {
-            match granted.admit(applicant.name, last_good) {
+            match grant(&mut granted, applicant.name, last_good) {
                 Ok(()) => admission.options = Some(Options::LastGood),
                 Err(clash) => admission.clash = Some(clash),
             }
@@ -119,41 +102,17 @@ impl Applicant<'_> {
     }
 }
 
-impl<'a> Granted<'a> {
-    fn add(&mut self, name: Option<&'a str>, node: &NodeConfig) {
-        self.claims.extend(claims(node).into_iter().map(|claim| (claim, name)));
-    }
-
-    /// Grants all of a service's claims, or returns why it can't run next to the earlier nodes.
-    fn admit(&mut self, name: &'a str, service: &NodeConfig) -> Result<(), ConfigError> {
-        if self.services >= SERVICES_MAX {
-            return Err(too_many_services(""));
-        }
-        for claim in claims(service) {
-            let Some(other) = self.claims.get(&claim) else { continue };
-            let other = other.map_or_else(|| "[node]".to_owned(), |name| format!("the service {name}"));
-            let error = match claim {
-                Claim::Name(name) => ConfigError::new("node.name", format!("{other} is named {name} too")),
-                Claim::Endpoint { .. } => ConfigError::new("node.port", format!("{other} has the same port")),
-            };
-            return Err(error.with_help("give each instance its own"));
-        }
-
-        self.add(Some(name), service);
-        self.services += 1;
-        Ok(())
-    }
-}
-
-/// Returns the error for services beyond the limit. The `consequence` continues its sentence.
-pub(super) fn too_many_services(consequence: &str) -> ConfigError {
-    ConfigError::new("node", format!("a daemon runs at most {SERVICES_MAX} services{consequence}"))
-        .with_help("remove some")
+fn grant(granted: &mut Claims, name: &str, service: &NodeConfig) -> Result<(), ConfigError> {
+    granted.grant(&LocalKey::service(name), claims(service)).map_err(|clash| {
+        let key = match clash {
+            Clash::Full | Clash::Key(_) => "node",
+            Clash::Name(..) => "node.name",
+            Clash::Port(_) => "node.port",
+        };
+        ConfigError::new(key, clash.to_string()).with_help(clash.help())
+    })
 }
 
 fn claims(node: &NodeConfig) -> Vec<Claim> {
-    let service = node.service_name();
-    let endpoints =
-        node.endpoints().map(|(host, port)| Claim::Endpoint { service: service.clone(), host, port });
-    [Claim::Name(node.name.clone())].into_iter().chain(endpoints).collect()
+    Claim::all(&node.name, &node.addresses, &node.attributes)
 }
