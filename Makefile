@@ -13,7 +13,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 PREFIX ?= $(HOME)/.local
 # Plugins to build and install. Add `ec2` to get the strategies for AWS.
-PLUGINS ?= gossip epmd dns k8s postgres basic
+PLUGINS ?= gossip epmd dns k8s postgres basic docker
 # Profile of Cargo. `dist` adds link-time optimisation, which takes several times as long.
 PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
@@ -64,7 +64,7 @@ install: build ## Install them into ~/.local. Options: PREFIX, DESTDIR, PLUGINS
 
 .PHONY: uninstall
 uninstall: ## Remove the files of `make install`. Third-party plugins stay
-	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.$(SO)
+	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,docker,ec2}.$(SO)
 	rmdir "$(ROOT)"/lib/cluster-host{/plugins,} 2>/dev/null || true
 
 .PHONY: plugins

@@ -26,6 +26,7 @@ jobs:
           - lab SUITE=library
           - lab SUITE=languages
           - lab SUITE=machines
+          - lab SUITE=containers
           - lab SUITE=docker
           - lab SUITE=elixir OPTIONS="--only deploys"
           - lab SUITE=each-crate

@@ -20,7 +20,8 @@ pub enum HoldName {
     Instance {
         /// Its service, or else its node's basename, in lower case.
         service: String,
-        /// Its port. Without one, it's known by the name of its table, or else by its service again.
+        /// Its port. Without one, it's known by the name of its table, or else by its service again. A found service
+        /// has its own name here.
         port: String,
         /// The host that has the port. Without one, the hold covers each instance with this service and port.
         host: Option<String>,
@@ -38,6 +39,12 @@ impl HoldName {
             port: endpoint.map_or_else(|| part(table.unwrap_or(service)), |(_, port)| port.to_string()),
             host: endpoint.map(|(host, _)| part(host)),
         }
+    }
+
+    /// Returns the name for a found service's hold. Its port changes with each start, so the hold goes by its name.
+    #[must_use]
+    pub fn of_found(node: &Node) -> Self {
+        Self::of(&node.retain_addresses(|_| false), Some(node.name().basename()))
     }
 
     /// Returns the name that covers the same service and port on any host.

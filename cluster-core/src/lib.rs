@@ -57,6 +57,7 @@ mod status;
 mod suspicion;
 mod undescribed;
 mod unknown;
+mod weight;
 
 pub use cluster_types::{
     Address, Allow, Attributes, Backoff, Changes, Completeness, DAEMON_ATTRIBUTE, FAILURE_BYTES_MAX, Flaws,
@@ -68,7 +69,7 @@ pub use cluster_types::{
 };
 
 #[doc(hidden)]
-pub use self::member::{Origins, SavedDrain, SavedEvidence};
+pub use self::member::{Found, Origins, SavedDrain, SavedEvidence};
 pub use self::{
     census::{Census, ServiceCounts, StateCounts, TopologyCounts},
     cursor::{Cursor, CursorError, Epoch},
@@ -93,4 +94,5 @@ pub use self::{
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     suspicion::{PortState, Suspicion, Witness},
     unknown::{Scope, Unknown},
+    weight::{WEIGHT_ATTRIBUTE, WEIGHT_DEFAULT, WEIGHT_HELP, parse_weight},
 };

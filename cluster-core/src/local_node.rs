@@ -2,7 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::{hold::HoldName, member::SavedDrain};
+use crate::{
+    hold::HoldName,
+    member::{Found, SavedDrain},
+};
 
 /// Tells a daemon's local nodes apart.
 ///
@@ -28,6 +31,8 @@ pub struct LocalStatus {
     pub key: LocalKey,
     /// Its kind.
     pub kind: LocalKind,
+    /// How a strategy has reported it, unless it's configured.
+    pub found: Option<Arc<Found>>,
     /// What has been changed at run time.
     pub overrides: Overrides,
 }
@@ -53,6 +58,12 @@ impl LocalKey {
     #[must_use]
     pub fn service(name: impl Into<Arc<str>>) -> Self {
         Self(Some(name.into()))
+    }
+
+    /// Returns the key of a found service, which is the part of its name before the `@`.
+    #[must_use]
+    pub fn of_found(found: &Found) -> Self {
+        Self::service(found.node.name().basename())
     }
 
     /// Whether this is the anchor's key.

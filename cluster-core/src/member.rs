@@ -89,6 +89,9 @@ pub struct SavedEvidence {
     /// The name by which an operator selects the node, if it's one of the daemon's own services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<Arc<str>>,
+    /// How a strategy has reported that service, if one has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub found: Option<Arc<Found>>,
     /// Keys of the attributes of the local node that were set or removed at run time.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub runtime_attributes: Arc<[String]>,
@@ -120,6 +123,18 @@ pub struct SavedEvidence {
     /// Present if the addresses and attributes have several origins, or a list reports a failing check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,
+}
+
+/// One of the daemon's services, as a strategy has reported it. Together, these are the list that outlasts a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Found {
+    /// The name of the table with that strategy.
+    pub finder: Arc<str>,
+    /// The part of its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Arc<str>>,
+    /// The reported node.
+    pub node: Node,
 }
 
 /// Identifies the start of the application that a drain belongs to.

@@ -13,6 +13,7 @@ fn main() -> ExitCode {
         connectors::plugin(),
         strategy_basic::plugin(),
         strategy_dns::plugin(),
+        strategy_docker::plugin(),
         strategy_epmd::plugin(),
         strategy_gossip::plugin(),
         strategy_k8s::plugin(),

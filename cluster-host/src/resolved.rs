@@ -2,20 +2,23 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use cluster_core::{LocalKey, LocalKind, NodeName, Reason, TopologyName};
+use cluster_core::{LocalKey, LocalKind, Node, NodeName, Reason, TopologyName};
 use cluster_loader::{CONNECTOR_DEFAULT, MissingPlugin, PluginRegistry, connectors::stdio};
 use cluster_sdk::ExportKind;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
-    ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-    DisconnectAfter, ErlangNode, ResolvedPlugin, RestartPolicy, Sources, Surroundings, UNPROTECTED,
+    ConnectionTest, DesiredConnector, DesiredFinder, DesiredNode, DesiredState, DesiredTopology,
+    DetectorOptions, DisconnectAfter, ErlangNode, ResolvedPlugin, RestartPolicy, ServiceTemplate, Sources,
+    Surroundings, UNPROTECTED,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     check::{ApplicationCheck, Checker, Role},
-    config::{Config, FailureDetectorConfig, NodeConfig, PluginRef, Severity, TopologyConfig},
+    config::{
+        Config, FailureDetectorConfig, NodeConfig, PluginRef, PluginUser, Severity, Template, TopologyConfig,
+    },
     text::with_help,
 };
 
@@ -43,9 +46,16 @@ pub(crate) struct ResolvedConfig {
 /// A strategy or connector that a daemon would start without.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnusablePlugin {
-    pub(crate) topology: TopologyName,
+    pub(crate) user: PluginUser,
     pub(crate) kind: ExportKind,
     pub(crate) reason: Reason,
+}
+
+/// Turns the nodes that a finder reports into services with checks.
+#[derive(Debug)]
+struct CheckedTemplate {
+    template: Template,
+    checker: Checker,
 }
 
 /// Finds the plugins that a configuration needs.
@@ -76,7 +86,8 @@ impl ResolvedConfig {
     pub(crate) fn has_broken_down_plugins(&self) -> bool {
         let strategies = self.desired.topologies.values().filter_map(|it| it.strategy.as_ref());
         let connectors = self.desired.connectors.iter().map(|it| &it.plugin);
-        strategies.chain(connectors).any(|plugin| plugin.breakdown().is_some())
+        let finders = self.desired.finders.values().map(|it| &it.strategy);
+        strategies.chain(connectors).chain(finders).any(|plugin| plugin.breakdown().is_some())
     }
 
     /// Checks the plugins that have broken down once more, and leaves the others alone.
@@ -86,23 +97,18 @@ impl ResolvedConfig {
         Ok(resolved)
     }
 
-    pub(crate) fn is_unusable(&self, topology: &TopologyName, kind: ExportKind) -> bool {
-        self.unusable_plugin(topology, kind).is_some()
+    pub(crate) fn unusable_plugin(&self, user: &PluginUser, kind: ExportKind) -> Option<&UnusablePlugin> {
+        self.unusable.iter().find(|it| it.user == *user && it.kind == kind)
     }
 
-    fn unusable_plugin(&self, topology: &TopologyName, kind: ExportKind) -> Option<&UnusablePlugin> {
-        self.unusable.iter().find(|it| it.topology == *topology && it.kind == kind)
-    }
-
-    fn plugin(&self, topology: &TopologyName, kind: ExportKind) -> Option<&ResolvedPlugin> {
-        match kind {
-            ExportKind::Strategy => self.desired.topologies.get(topology)?.strategy.as_ref(),
-            ExportKind::Connector => self
-                .desired
-                .connectors
-                .iter()
-                .find(|it| it.topologies.contains(topology))
-                .map(|it| &it.plugin),
+    fn plugin(&self, user: &PluginUser, kind: ExportKind) -> Option<&ResolvedPlugin> {
+        let DesiredState { finders, topologies, connectors, .. } = &self.desired;
+        match (user, kind) {
+            (PluginUser::Service(name), _) => Some(&finders.get(name)?.strategy),
+            (PluginUser::Topology(name), ExportKind::Strategy) => topologies.get(name)?.strategy.as_ref(),
+            (PluginUser::Topology(name), ExportKind::Connector) => {
+                connectors.iter().find(|it| it.topologies.contains(name)).map(|it| &it.plugin)
+            }
         }
     }
 
@@ -114,6 +120,7 @@ impl ResolvedConfig {
     ) -> Result<Self, PluginError> {
         let mut resolver =
             Resolver { registry, surroundings: config.surroundings(), earlier, unusable: Vec::new() };
+        let finders = resolver.resolve_finders(&config, &checker);
         let mut topologies = BTreeMap::new();
         let mut connectors = Vec::<DesiredConnector>::new();
 
@@ -146,6 +153,7 @@ impl ResolvedConfig {
                 || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
             locals: desired_locals(&config, &checker),
+            finders,
             detector: config.failure_detector.as_ref().map(detector_options),
             topologies,
             connectors,
@@ -154,7 +162,7 @@ impl ResolvedConfig {
     }
 
     /// Keeps the running strategy, and its old options, wherever its new plugin is unusable. Stopping it would
-    /// take this node out of its cluster.
+    /// take this node out of its cluster, or freeze its list of services.
     pub(crate) fn keep_strategies_of(&mut self, running: &Self) {
         for (name, topology) in &mut self.desired.topologies {
             if let Some(old) = running.desired.topologies.get(name)
@@ -165,6 +173,14 @@ impl ResolvedConfig {
             {
                 topology.clone_from(old);
                 *config = TopologyConfig { connect: config.connect.clone(), ..old_config.clone() };
+            }
+        }
+        for (name, finder) in &mut self.desired.finders {
+            if let Some(old) = running.desired.finders.get(name)
+                && !finder.strategy.is_usable()
+                && old.strategy.is_usable()
+            {
+                finder.strategy.clone_from(&old.strategy);
             }
         }
         self.keep_sources(&running.desired.sources());
@@ -190,12 +206,9 @@ impl Resolver<'_> {
         topology: &TopologyName,
         wanted: &PluginRef<'_>,
     ) -> Result<ResolvedPlugin, PluginError> {
-        if let Some(earlier) = self.earlier
-            && let Some(plugin) = earlier.plugin(topology, wanted.kind)
-            && plugin.breakdown().is_none()
-        {
-            self.unusable.extend(earlier.unusable_plugin(topology, wanted.kind).cloned());
-            return Ok(plugin.clone());
+        let user = PluginUser::Topology(topology.clone());
+        if let Some(plugin) = self.keep_earlier(&user, wanted.kind) {
+            return Ok(plugin);
         }
 
         let (mut plugin, problem) = wanted.resolve(self.registry, &self.surroundings);
@@ -213,9 +226,48 @@ impl Resolver<'_> {
             reason = Some(UNPROTECTED.into());
         }
         if let Some(reason) = reason {
-            self.unusable.push(UnusablePlugin { topology: topology.clone(), kind: plugin.kind, reason });
+            self.unusable.push(UnusablePlugin { user, kind: plugin.kind, reason });
         }
         Ok(plugin)
+    }
+
+    /// Does the same for the services' strategies, none of which can keep the daemon from running.
+    fn resolve_finders(&mut self, config: &Config, checker: &Checker) -> BTreeMap<String, DesiredFinder> {
+        let mut finders = BTreeMap::new();
+        for (name, service) in &config.services {
+            let Some((finder, template)) =
+                service.finder.as_ref().zip(Template::of(service, config.node.as_ref()))
+            else {
+                continue;
+            };
+            let user = PluginUser::Service(name.clone());
+            let strategy = self.keep_earlier(&user, ExportKind::Strategy).unwrap_or_else(|| {
+                let (plugin, problem) = finder.plugin().resolve_finder(self.registry, &self.surroundings);
+                self.unusable.extend(problem.map(|it| UnusablePlugin {
+                    user,
+                    kind: plugin.kind,
+                    reason: it.reason(),
+                }));
+                plugin
+            });
+            let template = Arc::new(CheckedTemplate { template, checker: checker.clone() });
+            finders.insert(name.clone(), DesiredFinder { strategy, template });
+        }
+        finders
+    }
+
+    /// Returns a plugin from the earlier result, unless it has broken down.
+    fn keep_earlier(&mut self, user: &PluginUser, kind: ExportKind) -> Option<ResolvedPlugin> {
+        let earlier = self.earlier?;
+        let plugin = earlier.plugin(user, kind).filter(|plugin| plugin.breakdown().is_none())?;
+        self.unusable.extend(earlier.unusable_plugin(user, kind).cloned());
+        Some(plugin.clone())
+    }
+}
+
+impl ServiceTemplate for CheckedTemplate {
+    fn service(&self, reported: &Node) -> Result<DesiredNode, Reason> {
+        Ok(desired_node(&self.template.service(reported)?, LocalKind::Application, &self.checker))
     }
 }
 
@@ -240,7 +292,7 @@ fn desired_locals(config: &Config, checker: &Checker) -> BTreeMap<LocalKey, Desi
         let kind = if config.node.is_some() { LocalKind::Application } else { LocalKind::StandIn };
         locals.insert(LocalKey::ANCHOR, desired_node(node, kind, checker));
     }
-    for (name, node) in &config.services {
+    for (name, node) in config.services.iter().filter(|(_, node)| node.finder.is_none()) {
         locals.insert(LocalKey::service(name.as_str()), desired_node(node, LocalKind::Application, checker));
     }
     locals
@@ -257,6 +309,7 @@ fn desired_node(node: &NodeConfig, kind: LocalKind, checker: &Checker) -> Desire
         interface: node.local_node().interface,
         check: ApplicationCheck::of(node, checker).map(|check| Arc::new(check) as _),
         roles: roles.collect(),
+        found: None,
     }
 }
 

@@ -184,6 +184,17 @@ groups:
             The service runs with its last good options, or doesn't run at all. cluster-host status prints the file, the
             line and the fix.
 
+      - alert: ClusterServiceSourceDown
+        expr: cluster_service_source_up{job="cluster-host"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The source of services {{ or $labels.exported_source $labels.source }} fails at {{ $labels.instance }}"
+          description: >-
+            Its last list stands, and the checks go on, but new containers aren't found. cluster-host status prints the
+            reason and the fix.
+
       - alert: ClusterRestartAtRisk
         expr: cluster_restart_at_risk{job="cluster-host"} == 1
         for: 10m

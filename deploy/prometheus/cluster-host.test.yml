@@ -258,3 +258,17 @@ tests:
               description: >-
                 cluster-host members --service NAME prints the reason for each instance. If you have removed the
                 service, this alert ends after an hour.
+
+  # Docker restarts on one machine, and stays down on another.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_service_source_up{job="cluster-host",instance="a",source="containers"}'
+        values: "1 0 0 1x20"
+      - series: 'cluster_service_source_up{job="cluster-host",instance="b",source="containers"}'
+        values: "1 0x20"
+    promql_expr_test:
+      - expr: count by (instance) (last_over_time(ALERTS{alertname="ClusterServiceSourceDown",alertstate="firing"}[20m]))
+        eval_time: 10m
+        exp_samples:
+          - labels: '{instance="b"}'
+            value: 1

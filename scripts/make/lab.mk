@@ -9,7 +9,7 @@ DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET
 .PHONY: debug-plugins
 debug-plugins: debug
 	mkdir -p "$(TARGET)/debug-plugins"
-	install --compare --mode=644 "$(TARGET)"/debug/deps/libstrategy_{gossip,epmd,dns,k8s,postgres,basic}.so "$(TARGET)/debug-plugins/"
+	install --compare --mode=644 "$(TARGET)"/debug/deps/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,docker}.so "$(TARGET)/debug-plugins/"
 
 define LIST_SUITES
 echo 'Run a suite with `make lab SUITE=NAME`, or several with SUITE="NAME NAME". Those in tests/lab take OPTIONS=--help.'; \
@@ -28,6 +28,11 @@ lab-%:
 .PHONY: lab-checks
 lab-checks: plugins setup-tests #: 256 checks of each kind through a restart, with and without half of them hanging
 	$(WITH) namespaces ip nft python3 openssl -- $(LAB).checks $(OPTIONS)
+
+.PHONY: lab-containers
+lab-containers: debug-plugins setup-real #: The guide to containers, with real systemd, Docker and Podman. Needs root, Debian 12 and micromamba
+	scripts/setup/tests.sh containers
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) root ip python3 -- $(LAB).containers $(DEBUG_BUILD) --tools "$(TARGET)/real" $(OPTIONS)
 
 .PHONY: lab-detector
 lab-detector: plugins setup-bench #: Measure the failure detector next to Serf and memberlist

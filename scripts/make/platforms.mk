@@ -44,6 +44,6 @@ lab-newest-dependencies: debug #: A new plugin, with the newest versions of its 
 # Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
 .PHONY: lab-each-crate
 lab-each-crate: #: Each crate's tests on their own, with only that crate's features
-	for crate in libcluster cluster-{core,client,sdk,detector,engine,erlang,loader,host,host-bare} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	for crate in libcluster cluster-{core,client,sdk,detector,engine,erlang,loader,host,host-bare} strategy-{basic,dns,docker,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done

@@ -11,7 +11,7 @@ umask 022
 # The oldest glibc that the daemon and the plugins run with: that of Debian 10 and RHEL 8.
 glibc=2.28
 profile=${PROFILE:-dist}
-plugins=${PLUGINS:-gossip epmd dns k8s postgres basic ec2}
+plugins=${PLUGINS:-gossip epmd dns k8s postgres basic docker ec2}
 machine=$(uname -m | sed s/arm64/aarch64/)
 arch=${ARCH:-$machine}
 manifest() { sed -n "s/^$1 = \"\(.*\)\"\$/\1/p" Cargo.toml; }

@@ -180,6 +180,12 @@ docker)
         --dest "$real/python-image/wheels" gunicorn==23.0.0 httpx==0.28.1 httpx-sse==0.4.3
     conda_environment compose docker-compose=5.5
     ;;
+containers)
+    scripts/setup/tests.sh docker
+    install_packages dbus mariadb-client procps systemd systemd-container
+    unpack_system "${tools%/*}/real/podman" podman
+    unpack_system "${tools%/*}/real/mariadb-image" bash coreutils dash grep hostname mariadb-server sed
+    ;;
 faults) install_packages libfaketime postgresql pgbouncer patroni python3-etcd etcd-server ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
@@ -194,5 +200,5 @@ languages) install_packages binutils erlang-inets git prometheus ;;
 fuzz) install_packages g++ ;;
 memcheck) install_packages valgrind ;;
 windows) install_packages gcc-mingw-w64-x86-64-win32 python3-venv wine wine64 ;;
-*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, javascript, deny, faults, languages, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, containers, docker, dist, linker, workflows, docs, ruff, javascript, deny, faults, languages, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
 esac

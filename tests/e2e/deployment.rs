@@ -1,5 +1,6 @@
 //! Files that users install or deploy.
 
+mod found_services;
 mod holds;
 mod install;
 mod local_nodes;

@@ -181,6 +181,7 @@ impl Host {
 
         // This engine has nothing to report, so the only events are those that we put in its log.
         let desired = DesiredState {
+            finders: [].into(),
             takes_erlang: false,
             cluster: "bench".to_owned(),
             locals: [].into(),

@@ -150,7 +150,12 @@ impl LocalEntry {
     pub fn new(key: LocalKey, node: Node) -> Self {
         Self {
             node,
-            status: LocalStatus { key, kind: LocalKind::Application, overrides: Overrides::default() },
+            status: LocalStatus {
+                key,
+                kind: LocalKind::Application,
+                found: None,
+                overrides: Overrides::default(),
+            },
             absence: None,
             announced_failure: None,
             is_unconfirmed: false,
@@ -165,9 +170,10 @@ impl LocalEntry {
 
     /// Adds what only the node's own daemon knows to its member, including what a restart has to find there.
     pub(super) fn complete_member(&self, member: &mut Member) {
-        let LocalStatus { key, overrides, .. } = &self.status;
+        let LocalStatus { key, found, overrides, .. } = &self.status;
         let saved = &mut member.evidence;
         saved.instance = key.instance().map(Into::into);
+        saved.found.clone_from(found);
         saved.runtime_attributes = Arc::clone(&overrides.runtime_attributes);
         saved.drain.clone_from(&overrides.drain);
         saved.held = overrides.hold.is_some();

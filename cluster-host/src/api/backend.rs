@@ -1,6 +1,6 @@
 //! The data that the API serves. Tests replace the running host with a fake.
 
-use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
+use std::{collections::BTreeMap, future::Future, path::PathBuf, pin::Pin, sync::Arc};
 
 use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
@@ -9,7 +9,7 @@ use cluster_core::{Event, EventLog, Explanation, LocalKey, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
-use libcluster_engine::{EndpointUpdate, HoldName, UpdateError};
+use libcluster_engine::{EndpointUpdate, FinderStats, HoldName, UpdateError};
 
 use super::counters::ApiCounters;
 use crate::{
@@ -45,6 +45,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Returns the topologies, sorted by name.
     fn topologies(&self) -> Vec<Topology>;
+
+    /// Returns the services' tables that have a strategy.
+    fn finders(&self) -> BTreeMap<String, FinderStats> {
+        BTreeMap::new()
+    }
 
     /// Returns the hooks, sorted by name.
     fn hooks(&self) -> Vec<Hook>;
@@ -106,7 +111,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Holds the machine, or releases it with `None`. If that has taken effect but isn't saved, returns why.
     fn set_machine_hold(&self, reason: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>>;
 
-    /// Returns the plugins as of the last start or reload, and the topologies that use them.
+    /// Returns the plugins as of the last start or reload, and the tables that use them.
     fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)>;
 
     /// Reloads the configuration and the plugins, or returns what a reload would change.

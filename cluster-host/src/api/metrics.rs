@@ -167,6 +167,13 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
 }
 
 fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
+    let finders = backend.finders();
+    metrics.gauge(
+        "cluster_service_source_up",
+        "1 if the strategy in a service's table has answered, and hasn't failed since.",
+        finders.iter().map(|(name, finder)| ([("source", name.as_str())], finder.is_up)),
+    );
+
     let cluster = backend.counters().cluster.as_str();
     let census = snapshot.members.census();
     let mut samples = Vec::new();

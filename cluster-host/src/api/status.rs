@@ -11,7 +11,7 @@ use std::{
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
     Health, Member, MemberState, NodeName, Obstacle, Reason, ReasonCode, SERVICE_ATTRIBUTE, Selected,
-    Snapshot, TopologyName,
+    Snapshot, TopologyName, WEIGHT_ATTRIBUTE, WEIGHT_HELP, parse_weight,
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
@@ -22,7 +22,13 @@ use super::backend::Backend;
 use crate::{
     clock,
     net::Interfaces,
-    status::{PluginUse, counters::INCOMPLETE_ANSWER_HELP, holds, local_nodes, plugin_list},
+    status::{
+        PluginUse,
+        counters::INCOMPLETE_ANSWER_HELP,
+        holds,
+        local_nodes::{self, Local},
+        plugin_list,
+    },
     text::{count, few, prefixed},
 };
 
@@ -151,8 +157,9 @@ impl Checks {
             let own = holds::current(None, Some(node));
             checks.extend(holds::warnings(&own, Some(node.member), node.selector(daemon.as_deref())));
             if !is_withdrawn(node.member) {
-                checks.push(check_local_node(node.member));
+                checks.push(check_local_node(node));
             }
+            checks.extend(check_weight(node));
         }
 
         let hosts = LazyCell::new(|| Interfaces::read().hosts);
@@ -207,7 +214,7 @@ impl Checks {
 
         for part in &uses {
             if let Some(warning) = check_version(&registry, part) {
-                self.add_for(Some(&part.topology), warning);
+                self.add_for(part.user.topology(), warning);
             }
         }
 
@@ -348,7 +355,21 @@ fn check_version(registry: &PluginRegistry, part: &PluginUse) -> Option<Check> {
     })
 }
 
-fn check_local_node(node: &Member) -> Check {
+/// Warns about a weight from a source or a command. One in the config file has a warning with its line.
+fn check_weight(Local { status, member }: Local<'_>) -> Option<Check> {
+    let weight = member.attributes.get(WEIGHT_ATTRIBUTE)?;
+    let is_reported = status.found.as_ref().is_some_and(|it| it.node.entry(WEIGHT_ATTRIBUTE) == Some(weight));
+    let is_set = status.overrides.runtime_attributes.iter().any(|key| key == WEIGHT_ATTRIBUTE);
+    ((is_reported || is_set) && parse_weight(weight).is_none()).then(|| {
+        Check::warn(
+            "local node",
+            format!("{} has the invalid weight {weight:.40?}", member.name),
+            WEIGHT_HELP,
+        )
+    })
+}
+
+fn check_local_node(Local { status, member: node }: Local<'_>) -> Check {
     if node.is_up() {
         return Check::pass("local node", format!("{} is up", node.name));
     }
@@ -362,11 +383,11 @@ fn check_local_node(node: &Member) -> Check {
         );
     }
     let reason = node.reason.as_ref().map_or("no reason given", Reason::message);
-    let fix = node
-        .reason
-        .as_ref()
-        .and_then(Reason::help)
-        .map_or_else(|| format!("start {}", node.name), str::to_owned);
+    let default_fix = match &status.found {
+        Some(found) => format!("look at it in the source of the service {}", found.finder),
+        None => format!("start {}", node.name),
+    };
+    let fix = node.reason.as_ref().and_then(Reason::help).map_or(default_fix, str::to_owned);
     Check::fail("local node", format!("{} is {}: {reason}", node.name, node.state), fix)
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct ApplicationCheck {
 impl ApplicationCheck {
     /// Returns a node's check, unless there is nothing to watch.
     pub(crate) fn of(node: &NodeConfig, checker: &Checker) -> Option<Self> {
-        let target = Target::new(node.check.clone().unwrap_or_default(), node);
+        let target = Target::of_health(node);
         let port = ApplicationPort::of(node, target.address.as_ref());
         if node.check.is_none() && port.is_none() {
             return None;

@@ -8,6 +8,8 @@ use super::{
     grpc::GrpcCheck,
     http::HttpCheck,
     keep_alive::KeepAlive,
+    listening::ListeningCheck,
+    sockets::ApplicationPort,
     time_limit::{Question, TimeLimit},
 };
 use crate::{
@@ -40,11 +42,20 @@ enum Protocol {
     Tcp,
     Http(Box<KeepAlive>),
     Grpc(GrpcCheck),
+    Listening(ListeningCheck),
 }
 
 impl Target {
     pub(super) fn new(config: CheckConfig, node: &NodeConfig) -> Self {
         Self { address: config.address(node.announced_address()), config }
+    }
+
+    /// Returns the target of a node's health check, which is empty if it has none.
+    pub(super) fn of_health(node: &NodeConfig) -> Self {
+        node.check.clone().map_or_else(
+            || Self { config: CheckConfig::default(), address: None },
+            |config| Self::new(config, node),
+        )
     }
 }
 
@@ -55,8 +66,13 @@ impl Probe {
                 Protocol::Http(Box::new(KeepAlive::new(http)))
             } else if let Some(service) = config.grpc_service() {
                 Protocol::Grpc(GrpcCheck::new(host, *port, service))
-            } else {
+            } else if config.is_tcp() {
                 Protocol::Tcp
+            } else {
+                Protocol::Listening(ListeningCheck::new(
+                    ApplicationPort::at(host, *port),
+                    checker.socket_scans(),
+                ))
             };
             Method::Connection(Dialer::new(host, *port, checker.lookups()), protocol)
         } else if let Some(words) = &config.exec {
@@ -108,6 +124,7 @@ impl Protocol {
         dialer.resolve(limit).await?;
         match self {
             Self::Tcp => limit.run(async { Ok(dialer.connect().await.map(drop)?) }).await,
+            Self::Listening(listening) => listening.ask(dialer, limit).await,
             Self::Http(http) => http.check(dialer, limit).await,
             Self::Grpc(grpc) => limit.run(Box::pin(grpc.ask(dialer))).await,
         }

@@ -43,7 +43,7 @@ impl ApplicationPort {
     /// Returns the address that a node's check connects to, or else the node's first port.
     pub(super) fn of(node: &NodeConfig, checked: Option<&(String, u16)>) -> Option<Self> {
         if let Some((host, port)) = checked {
-            return Some(Self { hosts: vec![host.clone()], port: *port });
+            return Some(Self::at(host, *port));
         }
 
         let port = host_and_port(node.announced_address()?).1?;
@@ -51,6 +51,10 @@ impl ApplicationPort {
         let hosts =
             announced.filter(|(_, its_port)| *its_port == Some(port)).map(|(host, _)| host.to_owned());
         Some(Self { hosts: hosts.collect(), port })
+    }
+
+    pub(super) fn at(host: &str, port: u16) -> Self {
+        Self { hosts: vec![host.to_owned()], port }
     }
 
     /// Returns the application's sockets, from a scan that other checks may share.

@@ -168,7 +168,10 @@ impl<'a> Summary<'a> {
         let connectors = topologies.clone().filter_map(|topology| topology.connect.connector());
         Self {
             topologies: config.topologies.keys().map(TopologyName::as_str).collect(),
-            strategies: topologies.filter_map(|topology| topology.strategy.as_deref()).collect(),
+            strategies: topologies
+                .filter_map(|topology| topology.strategy.as_deref())
+                .chain(config.finders().map(|(_, finder)| finder.strategy.as_str()))
+                .collect(),
             connectors: connectors.map(|connector| connector.name.as_str()).collect(),
             hooks: config.on_event.iter().map(|hook| hook.name.as_str()).collect(),
             services: config.services.keys().map(String::as_str).collect(),

@@ -6,6 +6,7 @@ mod daemon;
 mod discovery;
 mod examine;
 mod failure_detector;
+mod finder;
 mod machine;
 mod member;
 mod report;

@@ -101,6 +101,10 @@ impl CheckConfig {
         (matches!(url.scheme(), "http" | "https") && !has_password && url.port() != Some(0)).then_some(url)
     }
 
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.tcp.as_ref().is_some_and(|tcp| *tcp != FlagOrText::Flag(false))
+    }
+
     /// Returns the service that `grpc` asks about. An empty name stands for the whole server.
     pub(crate) fn grpc_service(&self) -> Option<&str> {
         match self.grpc.as_ref()? {
@@ -117,8 +121,9 @@ impl CheckConfig {
         }
         let address = match &self.tcp {
             Some(FlagOrText::Text(address)) => address,
-            _ if self.announced_key().is_some() => announced?,
-            _ => return None,
+            _ if self.http.is_some() || self.exec.is_some() => return None,
+            // Only a found service's check can have no kind at all.
+            _ => announced?,
         };
         let (host, port) = host_and_port(address);
         Some((host.to_owned(), port?))
@@ -146,8 +151,7 @@ impl CheckConfig {
 
     /// Adds the errors that the types don't rule out, with keys relative to the check.
     pub(super) fn validate(&self, announced: Option<&str>, errors: &mut Problems) {
-        let has_tcp = self.tcp.as_ref().is_some_and(|tcp| *tcp != FlagOrText::Flag(false));
-        let kinds = [self.http.is_some(), has_tcp, self.grpc_service().is_some(), self.exec.is_some()];
+        let kinds = [self.http.is_some(), self.is_tcp(), self.grpc_service().is_some(), self.exec.is_some()];
         if kinds.into_iter().filter(|is_set| *is_set).count() != 1 {
             errors.add("", "set exactly one of `http`, `tcp`, `grpc` and `exec`");
         }

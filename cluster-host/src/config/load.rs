@@ -19,6 +19,7 @@ use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, PluginsConfig, Severity,
     TopologyConfig,
     address::AddressHints,
+    consul,
     diagnostic::{contains, shortened},
     document::Document,
     file_rules::FileRules,
@@ -223,6 +224,10 @@ impl ConfigParser {
             self.enable_detector(&mut config);
         }
         config.written_secret = WrittenSecret(secret);
+        config.validate_attributes(&mut self.errors);
+        if self.is_valid("attributes") {
+            config.share_attributes();
+        }
         self.check_settings(&config);
         if let Some(tables) = &tables {
             config.ready.validate(tables, &mut self.errors);
@@ -316,13 +321,14 @@ impl ConfigParser {
 
     /// Returns the errors, each at the key that the file has.
     fn distinct_errors(&self) -> Vec<ConfigError> {
-        let mut errors = self.errors.0.clone();
-        for error in &mut errors {
+        let mut errors = Problems(self.errors.0.clone());
+        consul::name_counterparts(&mut errors);
+        for error in &mut errors.0 {
             if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
                 error.path = error.path.replacen("topologies.default.", "", 1);
             }
         }
-        Problems(errors).first_of_each_key()
+        errors.first_of_each_key()
     }
 }
 

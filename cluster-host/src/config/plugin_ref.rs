@@ -3,9 +3,9 @@
 //! A mistake in the config file keeps the daemon from starting. A problem that can also come from copying a file only
 //! degrades the topologies that need that file, because a daemon must be able to restart with the config that it ran.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-use cluster_core::Reason;
+use cluster_core::{Reason, TopologyName};
 use cluster_loader::{
     IsolationConfig, LoadError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry,
     RejectedPlugin, Source, open_plugin,
@@ -20,7 +20,7 @@ use crate::text::with_help;
 /// How much of a plugin's errors goes into its topology's reason. `check` shows them all.
 const REASON_BYTES_MAX: usize = 16 * 1024;
 
-/// A strategy or connector that a topology names.
+/// A strategy or connector that a topology or a service names.
 #[derive(Debug, PartialEq)]
 pub(crate) struct PluginRef<'a> {
     pub(crate) kind: ExportKind,
@@ -29,6 +29,13 @@ pub(crate) struct PluginRef<'a> {
     pub(crate) isolation: &'a IsolationConfig,
     /// Where `config` is within the topology's table, for error messages.
     pub(crate) config_key: String,
+}
+
+/// The table that names a plugin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PluginUser {
+    Topology(TopologyName),
+    Service(String),
 }
 
 /// Why a strategy or connector can't run.
@@ -74,6 +81,25 @@ impl PluginRef<'_> {
         plugin.source = source.as_ref().map(Source::to_string);
         plugin.version = source.map(|it| it.manifest().version.clone());
         (plugin, problem)
+    }
+
+    /// Like [`Self::resolve`], for a strategy that has to list this machine's services.
+    pub(crate) fn resolve_finder(
+        &self,
+        registry: &PluginRegistry,
+        surroundings: &Surroundings,
+    ) -> (ResolvedPlugin, Option<PluginProblem>) {
+        let (mut plugin, problem) = self.resolve(registry, surroundings);
+        if !plugin.offer.as_ref().is_some_and(|offer| offer.announces_local_node) {
+            return (plugin, problem);
+        }
+
+        let reason =
+            Reason::new(format!("{} finds other daemons, and not this machine's services", self.name))
+                .with_help("use it in a topology, or choose a strategy that only lists nodes");
+        plugin.handle = Arc::new(MissingPlugin(with_help(&reason)));
+        plugin.problem = Some(PluginError::Unknown(with_help(&reason)));
+        (plugin, Some(self.problem(Severity::Error, &reason)))
     }
 
     /// Asks a loaded plugin about its options, after applying the rules of a config file. Also returns the files in them.
@@ -156,6 +182,21 @@ impl PluginRef<'_> {
         let mut error = ConfigError::new(key, reason.message());
         error.help = reason.help().map(str::to_owned);
         PluginProblem { severity, origin: DiagnosticOrigin::Plugin, errors: vec![error], files: Vec::new() }
+    }
+}
+
+impl PluginUser {
+    pub(crate) fn topology(&self) -> Option<&TopologyName> {
+        if let Self::Topology(name) = self { Some(name) } else { None }
+    }
+}
+
+impl fmt::Display for PluginUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topology(name) => write!(f, "topology {name}"),
+            Self::Service(name) => write!(f, "service {name}"),
+        }
     }
 }
 

@@ -2,20 +2,20 @@
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
-use cluster_core::TopologyName;
+use cluster_core::{SERVICE_ATTRIBUTE, TopologyName};
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use cluster_sdk::{
     LocalNode, Secret,
-    config::{OneOrMany, one_or_many},
+    config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster_engine::Surroundings;
+use libcluster_engine::{Surroundings, limits::attribute_error};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, node, problems::Problems, service_sources::ServiceSources,
+    DnsConfig, FailureDetectorConfig, FinderConfig, HookConfig, NodeConfig, PluginRef, PluginsConfig,
+    ReadyConfig, StateConfig, TopologyConfig, node, problems::Problems, service_sources::ServiceSources,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -38,12 +38,16 @@ pub(crate) struct Config {
     pub(crate) written_secret: WrittenSecret,
     /// Daemons to join through. Short for `seeds` in `[topologies.default]`.
     pub(crate) seeds: Option<Vec<String>>,
+    /// Attributes for all of this machine's nodes and services, such as its zone. Their own ones take precedence.
+    #[serde(default)]
+    pub(crate) attributes: BTreeMap<String, String>,
     /// The daemon's own node. Without one, and without services, the daemon is a watcher.
     pub(crate) node: Option<NodeConfig>,
     /// The machine's services. Each `[services.NAME]` has the options of `[node]`, and so has each file `NAME.toml` in the
-    /// directory `cluster.services` beside `cluster.toml`. `service` defaults to NAME.
+    /// directory `cluster.services` beside `cluster.toml`. `service` defaults to NAME. A table that [finds
+    /// services](../guides/containers.md) has only `service`, `interface`, `attributes`, and these options instead.
     #[serde(default, deserialize_with = "node::services")]
-    #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>", extend("default" = {}))]
+    #[schemars(with = "BTreeMap<String, FinderConfig>")]
     pub(crate) services: BTreeMap<String, NodeConfig>,
     /// The options that the services run with, as they were written.
     #[serde(skip)]
@@ -139,6 +143,28 @@ impl Config {
             (node, Some(running)) => *node = Some(running.clone()),
             (_, None) => {}
         }
+        self.share_attributes();
+    }
+
+    /// Passes the top-level attributes on to the daemon's own node.
+    pub(super) fn share_attributes(&mut self) {
+        if let Some(stand_in) = &mut self.daemon_node {
+            stand_in.attributes.retain(|key, _| key == SERVICE_ATTRIBUTE);
+        }
+        for node in self.node.iter_mut().chain(&mut self.daemon_node) {
+            node.inherit(&self.attributes);
+        }
+    }
+
+    /// Returns the services' tables that have a strategy.
+    pub(crate) fn finders(&self) -> impl Iterator<Item = (&String, &FinderConfig)> {
+        self.services.iter().filter_map(|(name, service)| Some((name, service.finder.as_deref()?)))
+    }
+
+    /// Returns the strategies and connectors that the topologies and the services use.
+    pub(crate) fn used_plugins(&self) -> impl Iterator<Item = PluginRef<'_>> {
+        let of_topologies = self.topologies.values().flat_map(TopologyConfig::plugins);
+        of_topologies.chain(self.finders().map(|(_, finder)| finder.plugin()))
     }
 
     /// Returns the local node as strategies and connectors see it.
@@ -153,9 +179,9 @@ impl Config {
         local
     }
 
-    /// Returns the names of the strategies and connectors that the topologies use.
+    /// Returns the names of the [plugins in use](Self::used_plugins).
     pub(crate) fn plugin_names(&self) -> Vec<&str> {
-        self.topologies.values().flat_map(TopologyConfig::plugins).map(|plugin| plugin.name).collect()
+        self.used_plugins().map(|plugin| plugin.name).collect()
     }
 
     /// Returns what plugins may learn about the cluster before they start.
@@ -166,6 +192,18 @@ impl Config {
     /// Returns `advertise` from `[failure_detector]`.
     pub(crate) fn advertised(&self) -> Option<SocketAddr> {
         self.failure_detector.as_ref()?.advertise
+    }
+
+    /// Adds the errors in the top-level attributes.
+    pub(super) fn validate_attributes(&self, errors: &mut Problems) {
+        for (key, value) in &self.attributes {
+            let path = key_path("attributes", key);
+            if [SERVICE_ATTRIBUTE, ADVERTISE_ATTRIBUTE].contains(&key.as_str()) {
+                errors.add_with_help(path, "can't apply to all of the machine's nodes", "remove it");
+            } else if let Some(problem) = attribute_error(key, value) {
+                errors.add(path, problem);
+            }
+        }
     }
 
     /// Adds the errors in `[node]` that the types don't rule out.

@@ -5,8 +5,9 @@ use cluster_loader::{CONNECTOR_DEFAULT, PluginRegistry, Source, connectors::stdi
 use cluster_sdk::{ConfigError, ExportKind, Secret, config::key_path};
 
 use super::{
-    Config, Diagnostic, LoadedConfig, PluginProblem, PluginRef, Severity, TopologyConfig,
-    failure_detector::default_cookie, plugin_ref::rejection_reason, problems::Problems, secrets, topology,
+    Config, Diagnostic, LoadedConfig, PluginProblem, PluginRef, ServiceError, ServiceFate, Severity,
+    TopologyConfig, diagnostic::shortened, failure_detector::default_cookie, plugin_ref::rejection_reason,
+    problems::Problems, secrets, topology,
 };
 
 /// Loads the plugins that a configuration needs, and returns the problems with them and their options. The
@@ -22,6 +23,7 @@ pub(crate) fn validate(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> 
         ];
     }
 
+    ask_finders(loaded, registry);
     let mut errors = ask_plugins(loaded, registry);
     for (name, topology) in &loaded.config.topologies {
         let path = topology::path(name);
@@ -83,6 +85,21 @@ fn ask_plugins(loaded: &mut LoadedConfig, registry: &PluginRegistry) -> Vec<Diag
         }
     }
     diagnostics
+}
+
+/// Asks the services' strategies. A problem with one only concerns its own table, whose last list stands.
+fn ask_finders(loaded: &mut LoadedConfig, registry: &PluginRegistry) {
+    let surroundings = loaded.config.surroundings();
+    let mut found = Vec::new();
+    for (name, finder) in loaded.config.finders() {
+        let (_, Some(problem)) = finder.plugin().resolve_finder(registry, &surroundings) else { continue };
+        for error in problem.errors {
+            let error = loaded.locate_in_service(name, loaded.service_files.get(name), error.within("node"));
+            found.push(Diagnostic { origin: problem.origin, ..error });
+        }
+    }
+    let errors = shortened(found).into_iter().map(|error| ServiceError { error, fate: ServiceFate::Kept });
+    loaded.service_errors.extend(errors);
 }
 
 /// Adds the errors in a plugin process's `env`, with keys relative to the topology.
@@ -169,8 +186,7 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
     }
 
     // We can't see what a rejected file offers, so another plugin or version may be standing in for it.
-    let mut wanted = loaded.config.topologies.values().flat_map(TopologyConfig::plugins);
-    if wanted.any(|plugin| registry.find(plugin.kind, plugin.name).is_ok()) {
+    if loaded.config.used_plugins().any(|plugin| registry.find(plugin.kind, plugin.name).is_ok()) {
         for rejected in registry.files().iter().filter_map(|file| file.result.as_ref().err()) {
             let reason =
                 rejection_reason(rejected).map_message(|message| format!("{message}, so it isn't used"));

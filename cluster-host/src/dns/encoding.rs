@@ -27,6 +27,8 @@ const POINTER: u16 = 0xc000;
 #[derive(Debug)]
 pub(super) struct Answers<'a> {
     pub(super) addresses: &'a [SocketAddr],
+    /// Their weights, if any instance has one.
+    pub(super) weights: &'a [u8],
     /// For SRV records, the domain of their targets. Otherwise, the records are of type A or AAAA.
     pub(super) srv_domain: Option<&'a Name>,
 }
@@ -51,11 +53,13 @@ impl Answers<'_> {
             self.srv_domain.map(|domain| domain.prepend_label("addr")?.to_bytes()).transpose()?;
         let mut additionals = Vec::new();
         let mut count = 0;
-        for address in self.addresses {
+        for (index, address) in self.addresses.iter().enumerate() {
             let start = bytes.len();
             bytes.extend((POINTER | QUESTION_OFFSET).to_be_bytes());
             match &srv_domain {
-                Some(domain) => push_srv(&mut bytes, &mut additionals, *address, domain),
+                Some(domain) => {
+                    push_srv(&mut bytes, &mut additionals, *address, self.weights.get(index).copied(), domain)
+                }
                 None => push_address(&mut bytes, address.ip()),
             }
             if bytes.len() > room {
@@ -81,16 +85,20 @@ impl Answers<'_> {
 }
 
 /// Writes an SRV record after its name, and an additional record with its target's address.
-fn push_srv(bytes: &mut Vec<u8>, additionals: &mut Vec<u8>, address: SocketAddr, domain: &[u8]) {
+fn push_srv(
+    bytes: &mut Vec<u8>,
+    additionals: &mut Vec<u8>,
+    address: SocketAddr,
+    weight: Option<u8>,
+    domain: &[u8],
+) {
     // RFC 2782 doesn't allow compressing the target.
     let label = address_label(address.ip());
     let target = [&[u8::try_from(label.len()).unwrap_or_default()], label.as_bytes(), domain].concat();
-    // The priority and the weight are 1, because `HAProxy` sends nothing to a server with weight 0.
-    push_fields(
-        bytes,
-        RecordType::SRV,
-        &[&[0, 1, 0, 1], &address.port().to_be_bytes()[..], &target].concat(),
-    );
+    // `HAProxy` divides a weight by 256, and rounds up. Without weights, each server gets 1, as its fixed servers do.
+    let weight = weight.map_or(1, |weight| u16::from(weight) * 256);
+    let [priority, weight, port] = [1, weight, address.port()].map(u16::to_be_bytes);
+    push_fields(bytes, RecordType::SRV, &[&priority[..], &weight, &port, &target].concat());
 
     // `HAProxy` 2.6 uses an additional record for one server only, so instances on one machine repeat it.
     match u16::try_from(bytes.len() - target.len()) {

@@ -18,29 +18,38 @@ struct PoolPlace {
     index: usize,
     /// How many instances have it.
     instances: usize,
+    /// The sum of their weights.
+    weight: usize,
 }
 
 /// Some of a pool's addresses, in random order.
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     pub(super) addresses: Vec<SocketAddr>,
+    /// Each one's weight. It's empty unless they are for SRV records, and an instance has a weight of its own.
+    pub(super) weights: Vec<u8>,
     /// How many the pool has.
     pub(super) total: usize,
 }
 
 impl Pool {
-    pub(super) fn add(&mut self, address: SocketAddr) {
-        let place =
-            self.places.entry(address).or_insert(PoolPlace { index: self.addresses.len(), instances: 0 });
+    pub(super) fn add(&mut self, address: SocketAddr, weight: u8) {
+        let place = self.places.entry(address).or_insert(PoolPlace {
+            index: self.addresses.len(),
+            instances: 0,
+            weight: 0,
+        });
         if place.instances == 0 {
             self.addresses.push(address);
         }
         place.instances += 1;
+        place.weight += usize::from(weight);
     }
 
-    pub(super) fn remove(&mut self, address: SocketAddr) {
+    pub(super) fn remove(&mut self, address: SocketAddr, weight: u8) {
         let Entry::Occupied(mut place) = self.places.entry(address) else { return };
         place.get_mut().instances -= 1;
+        place.get_mut().weight -= usize::from(weight);
         if place.get().instances > 0 {
             return;
         }
@@ -58,7 +67,7 @@ impl Pool {
         if total <= count_max {
             let mut addresses = self.addresses.clone();
             fastrand::shuffle(&mut addresses);
-            return Sample { addresses, total };
+            return Sample { addresses, weights: Vec::new(), total };
         }
 
         // These are the first steps of a Fisher-Yates shuffle, which only records the indexes that it would have moved.
@@ -70,7 +79,11 @@ impl Pool {
             let drawn = moved.insert(position, displaced).unwrap_or(position);
             addresses.extend(self.addresses.get(drawn));
         }
-        Sample { addresses, total }
+        Sample { addresses, weights: Vec::new(), total }
+    }
+
+    pub(super) fn weight(&self, address: SocketAddr) -> u8 {
+        self.places.get(&address).map_or(0, |place| place.weight.try_into().unwrap_or(u8::MAX))
     }
 }
 
@@ -87,13 +100,13 @@ mod tests {
     #[test]
     fn a_draw_has_no_duplicates_and_can_begin_with_any_address_that_remains() {
         let mut pool = Pool::default();
-        (0..10).chain([0, 1]).for_each(|port| pool.add(address(port)));
-        [0, 2, 9, 1, 1].into_iter().for_each(|port| pool.remove(address(port)));
+        (0..10).chain([0, 1]).for_each(|port| pool.add(address(port), 1));
+        [0, 2, 9, 1, 1].into_iter().for_each(|port| pool.remove(address(port), 1));
 
         fastrand::seed(1);
         let mut first = BTreeSet::new();
         for _ in 0..200 {
-            let Sample { addresses, total } = pool.draw(5);
+            let Sample { addresses, total, .. } = pool.draw(5);
             assert_eq!((BTreeSet::from_iter(&addresses).len(), total), (5, 7));
             first.insert(addresses[0].port());
         }

@@ -7,7 +7,9 @@ use std::{
     time::SystemTime,
 };
 
-use cluster_core::{Attributes, Member, NodeName, named_port, named_ports};
+use cluster_core::{
+    Attributes, Member, NodeName, WEIGHT_ATTRIBUTE, WEIGHT_DEFAULT, named_port, named_ports, parse_weight,
+};
 use hickory_proto::rr::RecordType;
 
 use super::{
@@ -20,6 +22,8 @@ pub(super) struct Records {
     instances: HashMap<NodeName, Instance>,
     /// The number of instances that have an address.
     resolved: usize,
+    /// The number of instances that have the attribute `weight`.
+    weighted: usize,
     /// The instances that wait for their first lookup, by the time of their last change of state.
     awaited: BTreeSet<(SystemTime, NodeName)>,
     /// The sum of the instances' hashes.
@@ -44,13 +48,14 @@ impl Records {
     pub(super) fn set(&mut self, name: &NodeName, instance: Option<Instance>) {
         if let Some(old) = self.instances.remove(name) {
             self.resolved -= usize::from(!old.addresses.is_empty());
+            self.weighted -= usize::from(old.has_weight());
             self.fingerprint = self.fingerprint.wrapping_sub(old.hash);
             if let Some(since) = old.awaited_since {
                 self.awaited.remove(&(since, name.clone()));
             }
             for ((kind, port), pool) in &mut self.pools {
                 if let Some(address) = old.address_at(*kind, port.as_deref()) {
-                    pool.remove(address);
+                    pool.remove(address, old.weight());
                 }
             }
             for port in old.port_names() {
@@ -60,13 +65,14 @@ impl Records {
 
         let Some(new) = instance else { return };
         self.resolved += usize::from(!new.addresses.is_empty());
+        self.weighted += usize::from(new.has_weight());
         self.fingerprint = self.fingerprint.wrapping_add(new.hash);
         if let Some(since) = new.awaited_since {
             self.awaited.insert((since, name.clone()));
         }
         for ((kind, port), pool) in &mut self.pools {
             if let Some(address) = new.address_at(*kind, port.as_deref()) {
-                pool.add(address);
+                pool.add(address, new.weight());
             }
         }
         for port in new.port_names() {
@@ -127,12 +133,18 @@ impl Records {
 
         let pool = self.pools.entry((kind, port.map(str::to_owned))).or_insert_with(|| {
             let mut pool = Pool::default();
-            for address in self.instances.values().filter_map(|instance| instance.address_at(kind, port)) {
-                pool.add(address);
+            for instance in self.instances.values() {
+                if let Some(address) = instance.address_at(kind, port) {
+                    pool.add(address, instance.weight());
+                }
             }
             pool
         });
-        pool.draw(count_max)
+        let mut sample = pool.draw(count_max);
+        if kind == RecordType::SRV && self.weighted > 0 {
+            sample.weights = sample.addresses.iter().map(|address| pool.weight(*address)).collect();
+        }
+        sample
     }
 }
 
@@ -148,6 +160,14 @@ impl Instance {
             awaited_since: is_awaited.then_some(member.since),
             hash,
         }
+    }
+
+    fn has_weight(&self) -> bool {
+        self.attributes.get(WEIGHT_ATTRIBUTE).is_some()
+    }
+
+    fn weight(&self) -> u8 {
+        self.attributes.get(WEIGHT_ATTRIBUTE).and_then(parse_weight).unwrap_or(WEIGHT_DEFAULT)
     }
 
     fn port_names(&self) -> impl Iterator<Item = String> {

@@ -120,7 +120,7 @@ impl Responder {
 
         let query = response.queries.first();
         let srv_domain = query.is_some_and(|it| it.query_type == RecordType::SRV).then_some(&self.domain);
-        let answers = Answers { addresses: &sample.addresses, srv_domain };
+        let answers = Answers { addresses: &sample.addresses, weights: &sample.weights, srv_domain };
         let Ok((bytes, sent)) = answers.encode(&response, bytes_max, transport != Transport::Tcp) else {
             return (QueryResult::Dropped, None);
         };

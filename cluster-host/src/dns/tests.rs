@@ -151,6 +151,31 @@ fn with_members(count: u16) -> Zone {
     zone
 }
 
+/// `HAProxy` divides by 256, and its fixed servers have 1.
+#[test]
+fn srv_records_only_have_weights_while_an_instance_has_one() {
+    let mut zone = with_members(4);
+    let weights = |zone: &Zone| {
+        let records = zone.send(&query("web.service.consul", RecordType::SRV), Transport::Tcp).answers;
+        let by_target = BTreeMap::from_iter(records.into_iter().filter_map(|record| match record.data {
+            RData::SRV(srv) => Some((srv.target, srv.weight)),
+            _ => None,
+        }));
+        Vec::from_iter(by_target.into_values())
+    };
+    assert_eq!(weights(&zone), [1; 4]);
+
+    for (number, weight) in ["0", "255", "256"].into_iter().enumerate() {
+        zone.add("web", &format!("web-{number}@h"), &[]).attributes =
+            [("weight", weight)].into_iter().collect();
+        weights(&zone);
+    }
+    assert_eq!(weights(&zone), [0, 65_280, 25_600, 25_600]);
+
+    zone.members.retain(|_, member| member.attributes.get("weight").is_none());
+    assert_eq!(weights(&zone), [1]);
+}
+
 #[test]
 fn answers_the_names_of_consul() {
     use RecordType::{A, AAAA, SRV, TXT};

@@ -1,6 +1,7 @@
 //! Gives the HTTP API access to the running host.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -12,12 +13,13 @@ use cluster_core::{Event, EventLog, Explanation, LocalKey, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
-use libcluster_engine::{EndpointUpdate, HoldName, UpdateError};
+use libcluster_engine::{EndpointUpdate, FinderStats, HoldName, UpdateError};
 
 use super::{HostHandle, holds, restart_risks};
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
     clock,
+    config::PluginUser,
     reload::{ReloadError, Reloaded},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready, local_nodes},
@@ -50,6 +52,10 @@ impl Backend for HostHandle {
 
     fn topologies(&self) -> Vec<Topology> {
         self.topologies()
+    }
+
+    fn finders(&self) -> BTreeMap<String, FinderStats> {
+        self.engine.finders()
     }
 
     fn hooks(&self) -> Vec<Hook> {
@@ -156,9 +162,18 @@ impl Backend for HostHandle {
             let uses = self.engine.topologies().into_iter().flat_map(|(topology, stats)| {
                 let parts =
                     [(ExportKind::Strategy, stats.strategy), (ExportKind::Connector, stats.connector)];
-                parts.map(|(kind, name)| PluginUse { topology: topology.clone(), kind, name })
+                parts.map(|(kind, name)| PluginUse {
+                    user: PluginUser::Topology(topology.clone()),
+                    kind,
+                    name,
+                })
             });
-            (registry, uses.collect())
+            let of_services = self.engine.finders().into_iter().map(|(name, stats)| PluginUse {
+                user: PluginUser::Service(name),
+                kind: ExportKind::Strategy,
+                name: stats.strategy,
+            });
+            (registry, uses.chain(of_services).collect())
         })
     }
 

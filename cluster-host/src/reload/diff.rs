@@ -30,7 +30,7 @@ pub(crate) struct ConfigDiff {
     pub(crate) hooks: NamedChanges,
     /// The same for services.
     pub(crate) services: NamedChanges,
-    /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
+    /// Other tables that differ: `attributes`, `node`, `failure_detector`, `plugins` or `ready`.
     pub(crate) tables: Vec<&'static str>,
 }
 
@@ -69,6 +69,7 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
 
 /// The remaining tables that a reload can change, each with a test for whether it changed.
 const TABLES: &[(&str, Differs)] = &[
+    ("attributes", |one, other| one.attributes != other.attributes),
     ("node", |one, other| one.node != other.node),
     ("failure_detector", |one, other| one.failure_detector != other.failure_detector),
     ("plugins", |one, other| one.plugins != other.plugins),

@@ -1,28 +1,36 @@
 //! Plugins, and the topologies that use them.
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
-use cluster_core::TopologyName;
 use cluster_loader::{InspectedPlugin, PluginManifest, PluginRegistry, Source};
 use cluster_sdk::ExportKind;
 
-/// A strategy or a connector that a topology uses.
+use crate::config::PluginUser;
+
+/// A strategy or a connector that a topology or a service uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PluginUse {
-    /// The topology's name.
-    pub(crate) topology: TopologyName,
-    /// Whether the topology uses a strategy or a connector.
+    pub(crate) user: PluginUser,
     pub(crate) kind: ExportKind,
     /// The strategy's or connector's name.
     pub(crate) name: String,
 }
 
-/// Lists all plugins. If `uses` is given, each entry also names the topologies that use the plugin.
+/// Lists all plugins. If `uses` is given, each entry also names the tables that use the plugin.
 pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>) -> Plugins {
-    let used_by = |source: Source<'_>| {
+    let users = |source: Source<'_>| {
         let is_from = |part: &&PluginUse| registry.provides(source, part.kind, &part.name);
-        let mut topologies: Vec<_> = uses?.iter().filter(is_from).map(|part| part.topology.clone()).collect();
+        Vec::from_iter(uses.unwrap_or_default().iter().filter(is_from).map(|part| &part.user))
+    };
+    let used_by = |source: Source<'_>| {
+        let mut topologies =
+            Vec::from_iter(users(source).into_iter().filter_map(PluginUser::topology).cloned());
         topologies.dedup();
-        Some(topologies)
+        uses.and(Some(topologies))
+    };
+    let services = |source: Source<'_>| {
+        let name =
+            |user: &PluginUser| if let PluginUser::Service(name) = user { Some(name.clone()) } else { None };
+        users(source).into_iter().filter_map(name).collect()
     };
     let builtins = registry.builtins().iter().map(|builtin| {
         Plugin::builder()
@@ -31,6 +39,7 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
             .rejected(None)
             .trust(None)
             .used_by(used_by(Source::Builtin(builtin)))
+            .used_by_services(services(Source::Builtin(builtin)))
             .build()
     });
     let files = registry.files().iter().map(|file| {
@@ -42,6 +51,7 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
                 .rejected(None)
                 .trust(Some(trust(inspected)))
                 .used_by(used_by(Source::File(inspected)))
+                .used_by_services(services(Source::File(inspected)))
                 .build(),
             Err(rejected) => Plugin::builder()
                 .file(path)

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-const STRATEGIES_WITH_TLS: [&str; 4] =
-    ["strategy-basic", "strategy-epmd", "strategy-k8s", "strategy-postgres"];
+const STRATEGIES_WITH_TLS: [&str; 5] =
+    ["strategy-basic", "strategy-docker", "strategy-epmd", "strategy-k8s", "strategy-postgres"];
 
 /// Returns the rustls features that a package enables, or `None` if it doesn't depend on rustls.
 fn rustls_features(package_and_flags: &str) -> Option<String> {

@@ -292,6 +292,10 @@ pub struct Plugin {
     /// Topologies that use the plugin; absent without a running daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_by: Option<Vec<TopologyName>>,
+    /// Services whose `strategy` is from the plugin; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[builder(default)]
+    pub used_by_services: Vec<String>,
 }
 
 /// Name, version and content of a plugin.

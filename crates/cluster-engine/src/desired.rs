@@ -2,6 +2,7 @@
 
 mod claims;
 mod detector;
+mod finder;
 mod node;
 mod plugin;
 mod secret;
@@ -21,6 +22,7 @@ use self::secret::SECRET_OPTION;
 pub use self::{
     claims::{Claim, Claims, Clash, endpoints},
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
+    finder::{DesiredFinder, ServiceTemplate},
     node::{DesiredNode, NodeProblem, node_problems},
     plugin::{ResolvedPlugin, Surroundings},
     secret::{UNPROTECTED, secrets_config},
@@ -42,6 +44,8 @@ pub struct DesiredState {
     ///
     /// Without any, the engine only watches the members, unless a connector reports a node.
     pub locals: BTreeMap<LocalKey, DesiredNode>,
+    /// The strategies that find further services, by name. They need the same as services.
+    pub finders: BTreeMap<String, DesiredFinder>,
     /// Whether the local node tells the others that it takes Erlang connections.
     pub takes_erlang: bool,
     /// The failure detector, if there is one.
@@ -102,7 +106,8 @@ impl DesiredState {
         let new = secrets_config(&secrets);
         let old = secrets_config(&std::mem::replace(&mut detector.secrets, secrets));
 
-        for strategy in self.topologies.values_mut().filter_map(|topology| topology.strategy.as_mut()) {
+        let of_topologies = self.topologies.values_mut().filter_map(|topology| topology.strategy.as_mut());
+        for strategy in of_topologies.chain(self.finders.values_mut().map(|finder| &mut finder.strategy)) {
             if let Some(inherited) = strategy.config.get_mut(SECRET_OPTION).filter(|own| **own == old) {
                 inherited.clone_from(&new);
                 // It restarts, but its source is the same, so its members stay.
@@ -117,9 +122,9 @@ impl DesiredState {
         self.locals.get(&LocalKey::ANCHOR)
     }
 
-    /// Whether there are local nodes besides the anchor.
+    /// Whether there are local nodes besides the anchor, or may be once they're found.
     pub fn has_services(&self) -> bool {
-        self.locals.keys().any(|key| !key.is_anchor())
+        !self.finders.is_empty() || self.locals.keys().any(|key| !key.is_anchor())
     }
 
     /// Returns the anchor as strategies and connectors see it.

@@ -22,7 +22,7 @@ use crate::{
     endpoints::{EndpointUpdate, Followers, current_endpoints},
     error::StartError,
     holds::Holds,
-    status::{SharedStatus, TopologyStats},
+    status::{FinderStats, SharedStatus, TopologyStats},
 };
 
 /// How many times to ask a daemon for its secrets.
@@ -91,6 +91,11 @@ impl EngineHandle {
     /// Returns each topology's statistics. Their health is in the [snapshot](Self::members).
     pub fn topologies(&self) -> BTreeMap<TopologyName, TopologyStats> {
         self.status.entries()
+    }
+
+    /// Returns how each finder is doing.
+    pub fn finders(&self) -> BTreeMap<String, FinderStats> {
+        self.status.finders()
     }
 
     /// Returns the topologies whose strategy or connector hasn't shown that it runs, because it's still starting, was

@@ -53,9 +53,10 @@ pub use self::{
     },
     counters::{Counters, Tally},
     desired::{
-        Claim, Claims, Clash, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-        DisconnectAfter, ErlangNode, NodeProblem, ResolvedPlugin, Seeds, Sources, Surroundings,
-        TopologyChange, UNPROTECTED, endpoints, node_problems, secrets_config, split_seeds,
+        Claim, Claims, Clash, DesiredConnector, DesiredFinder, DesiredNode, DesiredState, DesiredTopology,
+        DetectorOptions, DisconnectAfter, ErlangNode, NodeProblem, ResolvedPlugin, Seeds, ServiceTemplate,
+        Sources, Surroundings, TopologyChange, UNPROTECTED, endpoints, node_problems, secrets_config,
+        split_seeds,
     },
     driver::{SocketWatch, Sockets, test_paths},
     endpoints::{EndpointUpdate, current_endpoints},
@@ -71,6 +72,6 @@ pub use self::{
     roles::{RoleCheck, RoleChecks, RoleReport, RoleResult},
     running::Engine,
     runtime_thread::RuntimeThread,
-    status::TopologyStats,
+    status::{FinderStats, TopologyStats},
     writer::{EventStore, EventWriter, LogSettings, PeerStore},
 };

@@ -23,6 +23,7 @@ pub(crate) struct SharedStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
     /// An entry for each topology's strategy, and another for its connector.
     fitness: Mutex<Vec<(TopologyName, Fitness)>>,
+    finders: Mutex<BTreeMap<String, FinderStats>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
     /// Each local node's current health check.
@@ -56,6 +57,15 @@ pub struct TopologyStats {
     pub errors: DiscoveryErrors,
     /// The health that the strategy last reported.
     pub(crate) reported: Option<(Health, Option<Reason>)>,
+}
+
+/// What runs a finder, and whether it works.
+#[derive(Debug, Clone)]
+pub struct FinderStats {
+    /// The strategy's name.
+    pub strategy: String,
+    /// Whether it has answered, and hasn't failed since.
+    pub is_up: bool,
 }
 
 impl TopologyStats {
@@ -100,6 +110,14 @@ impl SharedStatus {
         let fitness = self.fitness.lock();
         let unfit = fitness.iter().filter(|(_, fitness)| !fitness.runs(now));
         unfit.map(|(topology, _)| topology.clone()).collect()
+    }
+
+    pub(crate) fn set_finders(&self, finders: BTreeMap<String, FinderStats>) {
+        *self.finders.lock() = finders;
+    }
+
+    pub(crate) fn finders(&self) -> BTreeMap<String, FinderStats> {
+        self.finders.lock().clone()
     }
 
     /// Sets the local node's name.

@@ -265,6 +265,7 @@ impl ClusterBuilder {
             detector: Some(self.detector(public)),
             cluster: self.cluster,
             locals: [(LocalKey::ANCHOR, node)].into(),
+            finders: [].into(),
             takes_erlang: false,
             topologies: BTreeMap::new(),
             connectors: Vec::new(),

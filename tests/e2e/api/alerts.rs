@@ -24,7 +24,7 @@ use crate::harness::{
     lab::{self, GOSSIP_PORT, Lab, tool},
 };
 
-const MACHINES: usize = 27;
+const MACHINES: usize = 28;
 const PROBE_PORT: u16 = 4445;
 const SECRET: &str = "secret = \"the secret of the tests\"";
 const WRONG_SECRET: &str = "secret = \"the secret of another cluster\"";
@@ -77,6 +77,7 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
             damaged_plugin_file(&mut site),
             invalid_config(&mut site),
             invalid_service(&mut site),
+            lost_source_of_services(&mut site),
             stuck_consumers(&mut site),
             full_disk(&mut site),
         ];
@@ -364,6 +365,18 @@ fn invalid_service<'a>(site: &mut Site<'a>) -> Fault<'a> {
         fs::create_dir(&directory).unwrap();
         write_file(&directory.join("web.toml"), "prot = 8080");
         assert!(!daemon.cli("reload").status.success());
+    })
+}
+
+fn lost_source_of_services<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let path = source("containers");
+    write_file(&path, "[]");
+    let table = format!("strategy = 'file'\nconfig = {{ path = {path:?}, interval = '100ms' }}");
+    let daemon = site.start("finder", &format!("{SECRET}\n[services.containers]\n{table}"));
+
+    Fault::new(&[("ClusterServiceSourceDown", "finder")], move || {
+        daemon.members();
+        fs::remove_file(&path).unwrap();
     })
 }
 

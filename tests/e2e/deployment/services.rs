@@ -18,7 +18,7 @@ use crate::harness::{
     released::{RELEASES, copy_state},
 };
 
-const DAEMON: &str = "cluster-host@127.0.0.1";
+pub(super) const DAEMON: &str = "cluster-host@127.0.0.1";
 const WEB: &str = "web@127.0.0.1";
 const SECOND: &str = "web-2@127.0.0.1";
 const WEB_TABLE: &str = "[services.web]\ninterface = 'lo'\nport = 8080\nports.metrics = 9100\n";
@@ -29,7 +29,7 @@ fn start(home: &TempDir, tables: &str) -> Host {
     Host::start(launch(home, tables))
 }
 
-fn launch(home: &TempDir, tables: &str) -> Launch {
+pub(super) fn launch(home: &TempDir, tables: &str) -> Launch {
     let port = free_port();
     let common = format!(
         "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1:{port}']\n\
@@ -49,7 +49,7 @@ fn drop_in_directory(host: &Host) -> PathBuf {
     directory
 }
 
-fn save(host: &Host, name: &str, text: &str) {
+pub(super) fn save(host: &Host, name: &str, text: &str) {
     write_file(&drop_in_directory(host).join(name), text);
 }
 
@@ -62,7 +62,7 @@ fn start_two(home: &TempDir, more: &str) -> Host {
     host
 }
 
-fn endpoints(host: &Host, query: &str) -> Vec<String> {
+pub(super) fn endpoints(host: &Host, query: &str) -> Vec<String> {
     let answer = host.get(&format!("/v1/endpoints/{query}"));
     let endpoints = answer["endpoints"].as_array().unwrap().iter();
     let mut addresses = Vec::from_iter(endpoints.map(|it| it["address"].as_str().unwrap().to_owned()));
@@ -70,12 +70,12 @@ fn endpoints(host: &Host, query: &str) -> Vec<String> {
     addresses
 }
 
-fn member(host: &Host, name: &str) -> Value {
+pub(super) fn member(host: &Host, name: &str) -> Value {
     host.get(&format!("/v1/members/{name}"))["member"].take()
 }
 
 #[track_caller]
-fn run(host: &Host, command: &str, expected_code: i32) -> String {
+pub(super) fn run(host: &Host, command: &str, expected_code: i32) -> String {
     let (code, out, errors) = outcome(&host.cli(command));
     assert_eq!(code, Some(expected_code), "{command}: {out}{errors}");
     out + &errors

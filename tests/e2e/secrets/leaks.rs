@@ -216,6 +216,9 @@ impl Site {
             ("", ["node", "check", ..]) => json!({ "node": { "check": { "http": url } } }),
             ("", ["node", "roles", ..]) => json!({ "node": { "roles": { ANY_KEY: { "http": url } } } }),
             ("", ["on_event", ..]) => json!({ "on_event": with_tls(json!({ "post": url })) }),
+            ("", ["services", ..]) => {
+                json!({ "services": { ANY_KEY: { "strategy": "epmd", "interface": "lo" } } })
+            }
             ("", _) => json!({}),
             ("gossip" | "authenticated_gossip", _) => {
                 json!({ "multicast_if": "127.0.0.1", "port": free_port(), "heartbeat_interval": "200ms" })

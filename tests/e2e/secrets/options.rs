@@ -47,6 +47,7 @@ pub(super) fn all() -> Vec<SecretOption> {
         cluster_host::connectors::plugin(),
         strategy_basic::plugin(),
         strategy_dns::plugin(),
+        strategy_docker::plugin(),
         strategy_epmd::plugin(),
         strategy_gossip::plugin(),
         strategy_k8s::plugin(),

@@ -16,6 +16,16 @@ WAIT_SECONDS_MAX = 90
 # systemd-nspawn exits with this code when its container reboots.
 REBOOT = 133
 CGROUPS = [Path("/sys/fs/cgroup", name) for name in ("", "systemd", "unified")]
+# With cgroup v1, an engine needs all of the controllers' hierarchies too.
+CONTROLLERS = [it for it in Path("/sys/fs/cgroup").glob("*/") if (it / "tasks").exists() and not it.is_symlink()]
+# systemd-nspawn mounts those read-only. The machine only sees its own part of each.
+CONTROLLERS_UNIT = """[Unit]
+DefaultDependencies=no
+Before=sysinit.target
+[Service]
+Type=oneshot
+ExecStart=sh -c 'findmnt --list --noheadings --types cgroup --output TARGET | xargs -r -n 1 mount -o remount,bind,rw'
+"""
 
 
 def run(script, **options):
@@ -41,7 +51,7 @@ def build_package(program: Path, plugins: Path | None, directory: Path) -> Path:
         version=$("$program" --version | awk 'NR == 1 { print $2 }')
         mkdir -p deb/{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}
         install -s "$program" deb/usr/bin/cluster-host
-        [[ -z $plugins ]] || install -s -m 644 "$plugins/libstrategy_basic.so" deb/usr/lib/cluster-host/plugins/
+        [[ -z $plugins ]] || install -s -m 644 "$plugins"/libstrategy_{basic,docker}.so deb/usr/lib/cluster-host/plugins/
         install -m 644 "$root"/deploy/systemd/*.service deb/usr/lib/systemd/system/
         install -m 644 "$sources/cluster.toml" deb/etc/cluster-host/
         echo /etc/cluster-host/cluster.toml > deb/DEBIAN/conffiles
@@ -64,13 +74,15 @@ def build_package(program: Path, plugins: Path | None, directory: Path) -> Path:
 class Machine:
     """Runs on one of a network's machines. The first is `s1`."""
 
-    def __init__(self, network, node, directory):
+    def __init__(self, network, node, directory, runs_containers=False):
         self.address = address(node, network.subnet)
         self.name = f"s{node + 1}"
         self.namespace = network.machines[node]
         self.root = directory / self.name / "root"
         self.console = directory / self.name / "console"
-        self.cgroups = [it / f"cluster-lab-{directory.name}-{node}" for it in CGROUPS if (it / "cgroup.procs").exists()]
+        parents = {it for it in CGROUPS + (CONTROLLERS if runs_containers else []) if (it / "cgroup.procs").exists()}
+        self.cgroups = [it / f"cluster-lab-{directory.name}-{node}" for it in parents]
+        self.options = "--capability=CAP_NET_ADMIN"
         self.boots = 0
         run(f"""
             mkdir -p {self.root.parent}/{{upper,work,root}}
@@ -85,14 +97,31 @@ class Machine:
         self.namespace.run_ip("route del default")
         for cgroup in self.cgroups:
             cgroup.mkdir()
+            # Until it has these, no process can join a new cpuset.
+            for file in "cpuset.cpus", "cpuset.mems":
+                if cgroup.parent in CONTROLLERS and (cgroup / file).exists():
+                    (cgroup / file).write_text((cgroup.parent / file).read_text())
+        if runs_containers:
+            self.allow_containers()
         self.thread = threading.Thread(target=self.keep_running, daemon=True)
         self.thread.start()
 
+    def allow_containers(self):
+        self.options = "--capability=all --system-call-filter='@keyring bpf'"
+        # An engine can't put its layers on the overlay that is the machine's root.
+        for name in "docker", "containers":
+            (self.root.parent / name).mkdir()
+            self.options += f" --bind={self.root.parent / name}:/var/lib/{name}"
+        self.write("/etc/systemd/system/controllers.service", CONTROLLERS_UNIT)
+        self.write("/etc/systemd/system/sysinit.target.d/controllers.conf", "[Unit]\nWants=controllers.service\n")
+
     def keep_running(self):
         enter = "".join(f"echo 0 > {cgroup}/cgroup.procs; " for cgroup in self.cgroups)
+        # An engine changes the settings of the machine's own network.
+        enter += "export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network; "
         command = f"""{enter}exec systemd-nspawn --quiet --boot --directory={self.root} --machine={self.name} \\
             --network-namespace-path={self.namespace.path} --register=no --keep-unit --console=pipe --resolv-conf=off \\
-            --capability=CAP_NET_ADMIN -- systemd.unit=multi-user.target"""
+            {self.options} -- systemd.unit=multi-user.target"""
         code = REBOOT
         while code == REBOOT:
             with self.console.open("a") as log:

@@ -83,6 +83,7 @@ impl Config {
         DesiredState {
             cluster: "shop".to_owned(),
             locals: self.locals(),
+            finders: [].into(),
             takes_erlang: false,
             detector: options.detects.then(detector),
             connectors: Vec::from_iter(

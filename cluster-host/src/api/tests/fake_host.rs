@@ -112,8 +112,12 @@ pub(crate) fn reported_member(
 pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>) -> Snapshot {
     let members = members.into_iter().map(Arc::new);
     let mut snapshot = Snapshot::builder().revision(revision).members(members.collect()).build();
-    let status =
-        LocalStatus { key: LocalKey::ANCHOR, kind: LocalKind::Application, overrides: Overrides::default() };
+    let status = LocalStatus {
+        found: None,
+        key: LocalKey::ANCHOR,
+        kind: LocalKind::Application,
+        overrides: Overrides::default(),
+    };
     snapshot.local_statuses =
         Arc::new(snapshot.local().map(|local| (local.name.clone(), status)).into_iter().collect());
     snapshot
@@ -288,6 +292,14 @@ impl Backend for FakeHost {
         self.topologies.clone()
     }
 
+    fn finders(&self) -> std::collections::BTreeMap<String, libcluster_engine::FinderStats> {
+        [(
+            "containers".to_owned(),
+            libcluster_engine::FinderStats { strategy: "docker".to_owned(), is_up: true },
+        )]
+        .into()
+    }
+
     fn hooks(&self) -> Vec<Hook> {
         vec![hook()]
     }
@@ -335,7 +347,7 @@ impl Backend for FakeHost {
     fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
         let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
         let uses = ["none", "tcp"].map(|name| PluginUse {
-            topology: "gossip".parse().unwrap(),
+            user: crate::config::PluginUser::Topology("gossip".parse().unwrap()),
             kind: ExportKind::Connector,
             name: name.to_owned(),
         });

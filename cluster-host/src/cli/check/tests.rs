@@ -192,7 +192,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
     for (section, line) in [
         (
             "[plugin]",
-            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `services`, `state`, `topologies`",
+            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `attributes`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `services`, `state`, `topologies`",
         ),
         (
             "[plugins.desks]\nsha256 = 'x'",

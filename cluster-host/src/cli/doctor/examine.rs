@@ -17,7 +17,7 @@ use super::{
     DoctorArgs,
     configuration::{self, ConfigSource},
     daemon::Daemon,
-    machine,
+    finder, machine,
     report::{Phase, Report, ReportEntry},
     topology::TopologyCheck,
 };
@@ -77,6 +77,15 @@ pub(super) async fn examine(
     for check in checks {
         for entry in check.report.entries {
             report.entries.push(ReportEntry { topology: Some(check.name.clone()), ..entry });
+        }
+    }
+
+    if args.topology.is_none() && args.node.is_none() {
+        let config = &loaded.config;
+        let sources =
+            config.services.iter().map(|it| finder::check(config, it, registry, args.timeout.get()));
+        for check in join_all(sources).await.into_iter().flatten() {
+            report.add(Phase::Discovery, check);
         }
     }
 

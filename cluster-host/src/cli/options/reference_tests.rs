@@ -184,6 +184,7 @@ fn offers() -> Result<Vec<Offer>> {
         connectors::plugin(),
         strategy_basic::plugin(),
         strategy_dns::plugin(),
+        strategy_docker::plugin(),
         strategy_epmd::plugin(),
         strategy_gossip::plugin(),
         strategy_k8s::plugin(),

@@ -114,8 +114,8 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
 };
 
 /// Our own strategies and connectors, whether or not they're installed here. A test compares them with the reference.
-const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang_hosts exec file gossip http kubernetes \
-                             kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
+const SHIPPED_NAMES: &str = "authenticated_gossip dns docker ec2 ecs epmd erlang erlang_hosts exec file gossip http \
+                             kubernetes kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
 
 /// The modes before the umask. Root's commands only use the project's `cluster.toml` if nobody else can change it.
 const DIRECTORY_MODE: u32 = 0o755;

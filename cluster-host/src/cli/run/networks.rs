@@ -33,7 +33,7 @@ pub(super) struct NetworkWatch {
 }
 
 /// The part of a configuration in which a reload follows the machine's addresses.
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq)]
 struct DerivedNodes {
     services: BTreeMap<String, NodeConfig>,
     /// The daemon's node, if it announces all addresses. Otherwise, it takes a restart to move it.

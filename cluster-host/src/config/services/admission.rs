@@ -114,5 +114,9 @@ fn grant(granted: &mut Claims, name: &str, service: &NodeConfig) -> Result<(), C
 }
 
 fn claims(node: &NodeConfig) -> Vec<Claim> {
+    // The services that it finds make their own claims.
+    if node.finder.is_some() {
+        return Vec::new();
+    }
     Claim::all(&node.name, &node.addresses, &node.attributes)
 }

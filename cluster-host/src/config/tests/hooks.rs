@@ -68,7 +68,7 @@ fn reports_the_errors_of_all_hooks_together() {
         retry = { first = 0 }
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `services`, `state`, `topologies`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `attributes`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `services`, `state`, `topologies`
             host.toml:3: on_event[0]: the hook does nothing; set `command` or `post`
             host.toml:8: on_event[1].post: a hook has either `post` or `command`; write two hooks
             host.toml:10: on_event[2].name: another hook has the name "both"

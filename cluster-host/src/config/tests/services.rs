@@ -6,8 +6,8 @@ use cluster_core::{Member, NodeName, Snapshot};
 use tempfile::TempDir;
 
 use crate::config::{
-    Config, LoadedConfig, Running, RunningDaemon, RunningService, ServiceFate, ServiceSources, load_file,
-    services::NothingRuns, warnings,
+    Config, LoadedConfig, NodeConfig, Running, RunningDaemon, RunningService, ServiceFate, ServiceSources,
+    consul::COUNTERPARTS, load_file, services::NothingRuns, warnings,
 };
 
 const SETTINGS: &str = "secret = 'the secret of the tests'\n";
@@ -191,4 +191,55 @@ fn the_last_good_options_have_neither_the_values_of_variables_nor_comments() {
     machine.save("file", "port = [");
     machine.configure("[services.table]\nprot = 1");
     assert_eq!(machine.read_again(&loaded).config.services, loaded.config.services);
+}
+
+/// Returns a file's errors, each as `KEY: MESSAGE; HELP`.
+fn errors_in(text: &str) -> String {
+    let machine = Machine::new();
+    machine.save("web", &format!("interface = 'lo'\n{text}"));
+    let errors = machine.start().service_errors.into_iter().map(|it| it.error);
+    errors.map(|it| format!("{}: {}; {}", it.path, it.message, it.help.unwrap_or_default())).collect()
+}
+
+#[test]
+fn a_table_with_a_strategy_has_no_option_that_a_source_could_abuse() {
+    for valid in
+        ["", "check.interval = '5s'", "check.http = '/a?b=c'", "check.grpc = 'shop'", "check.tcp = true"]
+    {
+        assert_eq!(errors_in(&format!("strategy = 'docker'\n{valid}")), "");
+    }
+    for (option, expected) in [
+        ("check.exec = ['true']", "check.exec: can't be combined with `strategy`"),
+        ("check = { http = '/', headers.key = 'value' }", "check.headers: can't be combined"),
+        ("roles.primary = '/primary'", "roles: can't be combined"),
+        ("port = 80", "port: can't be combined"),
+        ("check.http = 'http://127.0.0.2/'", "check.http: is not a path"),
+        ("check.http = '@127.0.0.2/'", "check.http: is not a path"),
+        ("check.tcp = '127.0.0.2:80'", "check.tcp: "),
+        ("check = { http = '/', tcp = true }", "check: set exactly one"),
+    ] {
+        let errors = errors_in(&format!("strategy = 'docker'\n{option}"));
+        assert!(errors.starts_with(expected), "{option}: {errors}");
+    }
+}
+
+#[test]
+fn every_node_inherits_the_machines_attributes_unless_it_has_its_own() {
+    let machine = Machine::new();
+    machine.configure("attributes = { zone = 'a', rack = '4' }");
+    machine.save("web", &format!("{}attributes.zone = 'b'", web(80)));
+    let config = machine.start().config;
+    let place = |node: &NodeConfig| ["zone", "rack"].map(|key| node.attributes[key].clone());
+    assert_eq!(place(&config.services["web"]), ["b", "4"]);
+    assert_eq!(place(config.own_node().unwrap()), ["a", "4"]);
+}
+
+#[test]
+fn a_key_of_consul_gets_the_advice_that_the_guide_has() {
+    let guide = include_str!("../../../../docs/guides/services.md");
+    for (key, help) in COUNTERPARTS {
+        let errors = errors_in(&format!("port = 80\ncheck.tcp = true\n{key} = 'x'"));
+        assert!(errors.starts_with(key) && errors.ends_with(help), "{errors}");
+        assert!(guide.to_lowercase().contains(&format!("| `{key}` | {help}. |").to_lowercase()), "{key}");
+    }
 }

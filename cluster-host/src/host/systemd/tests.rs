@@ -174,6 +174,7 @@ async fn sends_watchdog_messages_only_while_the_controller_responds() {
         ..DesiredNode::new("a@h".parse().unwrap())
     };
     let desired = DesiredState {
+        finders: [].into(),
         takes_erlang: false,
         cluster: "shop".to_owned(),
         locals: [(cluster_core::LocalKey::ANCHOR, node)].into(),

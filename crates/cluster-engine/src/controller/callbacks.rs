@@ -114,9 +114,9 @@ impl HostCallbacks for InstanceCallbacks {
 
     fn report(&self, report: Report) -> Result<(), ReportError> {
         // Only strategies discover nodes.
-        let InstanceId::Strategy(topology) = &self.id else {
+        if matches!(self.id, InstanceId::Connector(_)) {
             return Err(ReportError::HostFailed);
-        };
+        }
         let size = |nodes: &NodeList| nodes.as_bytes().len() + nodes.len() * NODE_BYTES;
         let bytes = match &report {
             Report::Reset(view) => size(&view.nodes),
@@ -126,7 +126,7 @@ impl HostCallbacks for InstanceCallbacks {
         };
         let share =
             self.backlog.try_add(bytes, self.call_limits().list_bytes_max).ok_or(ReportError::Busy)?;
-        self.mailbox.report(topology, self.start, report, share);
+        self.mailbox.report(&self.id, self.start, report, share);
         Ok(())
     }
 

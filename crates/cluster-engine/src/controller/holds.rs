@@ -25,19 +25,24 @@ impl Controller {
     pub(super) fn assign_holds(&mut self, before: &[Holder]) {
         let specific = Vec::from_iter(self.ctx.locals.iter().filter_map(|(key, tracker)| {
             let node = tracker.configured()?;
-            Some(Holder {
-                key: key.clone(),
-                node: node.name().clone(),
-                hold: HoldName::of(&node, key.instance()),
-            })
+            let hold = match tracker.found() {
+                Some(_) => HoldName::of_found(&node),
+                None => HoldName::of(&node, key.instance()),
+            };
+            Some(Holder { key: key.clone(), node: node.name().clone(), hold })
         }));
         let names = choose_names(&specific);
         self.outputs.extend(move_holds(&mut self.holds, before, &specific, &names));
 
         for (Holder { key, hold, .. }, name) in specific.into_iter().zip(names) {
-            if let Some(tracker) = self.ctx.locals.get_mut(&key) {
-                tracker.hold.name = Some(name);
-                tracker.hold.specific_name = Some(hold);
+            let names = (Some(name), Some(hold));
+            let is_named = self
+                .ctx
+                .locals
+                .get(&key)
+                .is_some_and(|it| (&it.hold.name, &it.hold.specific_name) == (&names.0, &names.1));
+            if !is_named && let Some(tracker) = self.ctx.locals.get_mut(&key) {
+                (tracker.hold.name, tracker.hold.specific_name) = names;
             }
         }
         self.follow_holds();
@@ -61,8 +66,11 @@ impl Controller {
 
     /// Applies the holds to the nodes that they cover.
     pub(super) fn follow_holds(&mut self) {
-        for (_, tracker) in self.ctx.locals.iter_mut() {
-            tracker.follow_holds(&self.holds);
+        let outdated = self.ctx.locals.iter().filter(|(_, tracker)| !tracker.hold.is_current(&self.holds));
+        for key in Vec::from_iter(outdated.map(|(key, _)| key.clone())) {
+            if let Some(tracker) = self.ctx.locals.get_mut(&key) {
+                tracker.follow_holds(&self.holds);
+            }
         }
     }
 }

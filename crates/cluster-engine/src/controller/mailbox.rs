@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, task::Waker};
 
-use cluster_core::{Completeness, Health, Report, TopologyName, membership::ConnectorInput};
+use cluster_core::{Completeness, Health, Report, membership::ConnectorInput};
 use cluster_types::{LocalReport, plugin::InstanceStatus};
 use parking_lot::Mutex;
 
@@ -53,7 +53,7 @@ pub(crate) struct Mailbox {
 /// The mailbox's contents. Reports are handled before events.
 #[derive(Debug, Default)]
 pub(crate) struct Drained {
-    pub(crate) reports: BTreeMap<TopologyName, PendingReports>,
+    pub(crate) reports: BTreeMap<InstanceId, PendingReports>,
     /// Each event comes with the serial number of the start that sent it.
     pub(crate) events: Vec<(u64, InstanceEvent)>,
     /// How many connection changes were dropped.
@@ -70,14 +70,17 @@ pub(crate) struct PendingReports {
 }
 
 impl PendingReports {
-    /// Returns what these reports show about their strategy. Many begin with an empty partial list, before they have
-    /// done anything.
+    /// Returns what these reports show about their strategy.
     pub(crate) fn sign(&self) -> Sign {
-        let is_placeholder = |report: &Report| match report {
-            Report::Reset(view) => view.completeness == Completeness::Partial && view.nodes.is_empty(),
-            Report::Apply(_) => false,
-        };
         if self.reports.iter().all(is_placeholder) { Sign::Activity } else { Sign::Work }
+    }
+}
+
+/// Whether a report says nothing. Many strategies begin with an empty partial list, before they have done anything.
+pub(super) fn is_placeholder(report: &Report) -> bool {
+    match report {
+        Report::Reset(view) => view.completeness == Completeness::Partial && view.nodes.is_empty(),
+        Report::Apply(_) => false,
     }
 }
 
@@ -88,10 +91,10 @@ impl Mailbox {
     }
 
     /// Adds a report.
-    pub(crate) fn report(&self, topology: &TopologyName, start: u64, report: Report, share: Share) {
+    pub(crate) fn report(&self, sender: &InstanceId, start: u64, report: Report, share: Share) {
         let mut queue = self.queue.lock();
         let new = || PendingReports { start, reports: Vec::new() };
-        let pending = queue.reports.entry(topology.clone()).or_insert_with(new);
+        let pending = queue.reports.entry(sender.clone()).or_insert_with(new);
 
         // Only the latest start counts, and an instance that is being replaced can still report.
         if pending.start > start {
@@ -150,7 +153,8 @@ mod tests {
     /// Without it, the node would only be missing, and would stay a member for ten seconds.
     #[test]
     fn a_complete_list_replaces_no_earlier_changes() {
-        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
+        let (mailbox, topology) =
+            (Mailbox::new(Waker::noop().clone()), InstanceId::Strategy("t".parse().unwrap()));
         let left = Changes::default().with_removals([Node::try_new("a@h").unwrap()]);
         let reports = [view(&["a@h", "b@h"]), Report::Apply(left), view(&["b@h"])];
         for report in &reports {
@@ -178,7 +182,8 @@ mod tests {
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.
     #[test]
     fn a_later_start_replaces_an_earlier_one() {
-        let (mailbox, topology) = (Mailbox::new(Waker::noop().clone()), TopologyName::try_new("t").unwrap());
+        let (mailbox, topology) =
+            (Mailbox::new(Waker::noop().clone()), InstanceId::Strategy("t".parse().unwrap()));
         for (start, name) in [(1, "a@h"), (2, "b@h"), (1, "c@h")] {
             mailbox.report(&topology, start, view(&[name]), share());
         }

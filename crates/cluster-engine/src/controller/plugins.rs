@@ -1,5 +1,7 @@
 //! Starts the strategies and connectors, and passes what they report to the membership.
 
+use std::collections::BTreeMap;
+
 use cluster_core::{
     Health, Now, Report, TopologyName, View,
     membership::{ConnectorId, ConnectorInput},
@@ -10,7 +12,7 @@ use tracing::{debug, warn};
 use super::{
     Controller,
     instance::{STOP_MAX, health_for_exit},
-    mailbox::InstanceEvent,
+    mailbox::{InstanceEvent, PendingReports},
     spec::InstanceId,
 };
 use crate::{
@@ -37,6 +39,12 @@ impl Controller {
                     self.membership.set_health(topology, Health::Starting, None, now);
                     debug!(%topology, strategy = instance.spec.plugin.name, "strategy started");
                 }
+                (InstanceId::Finder(name), Ok(())) => {
+                    if let Some(finder) = self.finders.get_mut(name) {
+                        finder.handle_start();
+                    }
+                    debug!(service = name, strategy = instance.spec.plugin.name, "strategy started");
+                }
                 (InstanceId::Connector(id), Ok(())) => {
                     self.membership.handle_connector(*id, ConnectorInput::Started, now);
                     debug!(connector = instance.spec.plugin.name, "connector started");
@@ -61,16 +69,7 @@ impl Controller {
     pub(super) fn drain_mailbox(&mut self, now: Now) {
         let is_stopping = self.is_stopping();
         let drained = self.ctx.mailbox.drain();
-        for (topology, pending) in drained.reports {
-            let id = InstanceId::Strategy(topology.clone());
-            if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
-                self.on_sign(&id, pending.sign(), now);
-                self.ctx.status.record_report(&topology, now.wall);
-                for report in pending.reports {
-                    self.on_report(&topology, report, now);
-                }
-            }
-        }
+        self.on_reports(drained.reports, now);
 
         for (start, event) in drained.events {
             let has_exited = matches!(event, InstanceEvent::Exited(_));
@@ -113,6 +112,33 @@ impl Controller {
         }
     }
 
+    fn on_reports(&mut self, mut reports: BTreeMap<InstanceId, PendingReports>, now: Now) {
+        reports.retain(|id, pending| self.instances.get(id).is_some_and(|it| it.is_current(pending.start)));
+        let has_found = reports.keys().any(|id| matches!(id, InstanceId::Finder(_)));
+
+        for (id, pending) in reports {
+            self.on_sign(&id, pending.sign(), now);
+            match &id {
+                InstanceId::Strategy(topology) => {
+                    self.ctx.status.record_report(topology, now.wall);
+                    for report in pending.reports {
+                        self.on_report(topology, report, now);
+                    }
+                }
+                InstanceId::Finder(name) => self.change_finder(name, |finder| {
+                    for report in &pending.reports {
+                        finder.handle_report(report);
+                    }
+                }),
+                InstanceId::Connector(_) => {}
+            }
+        }
+        // A daemon that is stopping has already decided each service's fate.
+        if has_found && !self.is_stopping() {
+            self.follow_lists(now);
+        }
+    }
+
     fn on_report(&mut self, topology: &TopologyName, mut report: Report, now: Now) {
         if let Some(detector) = &mut self.detector {
             detector.handle_report(topology, &mut report, now.instant);
@@ -132,11 +158,14 @@ impl Controller {
             // Counters travel with the health, so `Starting` only means that a strategy has counted something before
             // it had a health to report. The other two events only make sense for connectors.
             (
-                InstanceId::Strategy(_),
+                InstanceId::Strategy(_) | InstanceId::Finder(_),
                 InstanceEvent::Status(InstanceStatus { health: Health::Starting, .. })
                 | InstanceEvent::Connector(_)
                 | InstanceEvent::Local(_),
             ) => {}
+            (InstanceId::Finder(name), InstanceEvent::Status(status)) => {
+                self.change_finder(name, |finder| finder.handle_status(status));
+            }
             (InstanceId::Strategy(topology), InstanceEvent::Status(status)) => {
                 let InstanceStatus { health, reason, is_failing, .. } = status;
                 self.membership.set_failing(topology, is_failing, now);
@@ -228,6 +257,7 @@ impl Controller {
                 self.membership.strategy_stopped(topology, now);
                 self.membership.set_health(topology, health, Some(reason), now);
             }
+            InstanceId::Finder(name) => self.change_finder(name, |finder| finder.handle_exit(reason)),
             InstanceId::Connector(connector) => {
                 self.ctx.counters.connector_restarted(&instance.spec.plugin.name);
 

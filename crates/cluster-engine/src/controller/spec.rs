@@ -2,12 +2,13 @@
 
 use cluster_core::{Allow, TopologyName, membership::ConnectorId};
 
-use crate::desired::{DesiredConnector, DesiredTopology, ResolvedPlugin};
+use crate::desired::{DesiredConnector, DesiredFinder, DesiredTopology, ResolvedPlugin};
 
 /// Identifies a strategy or connector across its restarts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum InstanceId {
     Strategy(TopologyName),
+    Finder(String),
     Connector(ConnectorId),
 }
 
@@ -24,7 +25,7 @@ pub(crate) struct InstanceSpec {
 /// Which of an instance's lists the membership refuses for their length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lists {
-    /// None, because they are heartbeats, seeds or connections.
+    /// None, because they are heartbeats, seeds, services or connections.
     Unlimited,
     /// Those with more nodes than this.
     Limited(usize),
@@ -61,6 +62,15 @@ impl InstanceSpec {
         })
     }
 
+    pub(crate) fn of_finder(name: &str, finder: &DesiredFinder) -> Self {
+        Self {
+            id: InstanceId::Finder(name.to_owned()),
+            plugin: finder.strategy.clone(),
+            topologies: Vec::new(),
+            lists: Lists::Unlimited,
+        }
+    }
+
     pub(crate) fn of_connector(id: ConnectorId, connector: &DesiredConnector) -> Self {
         Self {
             id: InstanceId::Connector(id),
@@ -74,6 +84,7 @@ impl InstanceSpec {
     pub(crate) fn label(&self) -> String {
         match &self.id {
             InstanceId::Strategy(topology) => topology.to_string(),
+            InstanceId::Finder(name) => format!("service {name}"),
             InstanceId::Connector(_) => format!("connector {}", self.plugin.name),
         }
     }

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use cluster_core::{Address, HostError, LocalKind, NodeName};
+use cluster_core::{Address, Found, HostError, LocalKind, NodeName};
 use cluster_detector::DESCRIPTION_BYTES_MAX;
 use cluster_types::LocalNode;
 
+use super::Claim;
 use crate::{
     check::HealthCheck,
     error::StartError,
@@ -30,6 +31,8 @@ pub struct DesiredNode {
     pub check: Option<Arc<dyn HealthCheck>>,
     /// The roles that the node holds while their checks pass.
     pub roles: RoleChecks,
+    /// How a finder has reported it. The engine sets this.
+    pub found: Option<Arc<Found>>,
 }
 
 /// Why a node can't run. A config file and the Rust library each explain that in terms of their own options.
@@ -107,6 +110,7 @@ impl DesiredNode {
             interface: None,
             check: None,
             roles: RoleChecks::new(),
+            found: None,
         }
     }
 
@@ -117,6 +121,10 @@ impl DesiredNode {
         local.attributes.clone_from(&self.attributes);
         local.interface = self.interface;
         local
+    }
+
+    pub(crate) fn claims(&self) -> Vec<Claim> {
+        Claim::all(&self.name, &self.addresses, &self.attributes)
     }
 
     /// Whether a check keeps track of the application, so that the node can stay up while its daemon restarts.

@@ -219,6 +219,7 @@ fn desired(locals: Nodes) -> DesiredState {
     DesiredState {
         cluster: "shop".to_owned(),
         locals,
+        finders: [].into(),
         takes_erlang: false,
         detector: Some(DetectorOptions {
             secrets: vec![Secret::inline(SECRET)],

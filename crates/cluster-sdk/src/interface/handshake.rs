@@ -30,9 +30,10 @@ pub const FLAG_PANIC_UNWIND: u32 = 1;
 /// plugins must not set it.
 pub const FLAG_SHIPPED: u32 = 2;
 /// The crate names of the shipped plugins.
-const SHIPPED: [&str; 7] = [
+const SHIPPED: [&str; 8] = [
     "strategy-basic",
     "strategy-dns",
+    "strategy-docker",
     "strategy-ec2",
     "strategy-epmd",
     "strategy-gossip",

@@ -117,6 +117,7 @@ fn start_mortal(port: u16) -> Engine {
         disconnect_after: None,
     };
     let desired = DesiredState {
+        finders: [].into(),
         takes_erlang: false,
         cluster: "death".to_owned(),
         locals: [(cluster_core::LocalKey::ANCHOR, node)].into(),

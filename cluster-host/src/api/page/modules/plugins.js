@@ -21,7 +21,8 @@ export async function loadPlugins() {
 	if (rejections) id('plugins-panel').toggleAttribute('open', true);
 	id('plugins').replaceChildren(...list.slice(0, LIST_MAX).map((plugin) => {
 		const { file, rejected } = plugin;
-		const use = plugin.used_by?.length ? `used by ${few(plugin.used_by, 8)}` : '';
+		const users = [...(plugin.used_by ?? []), ...(plugin.used_by_services ?? [])];
+		const use = users.length ? `used by ${few(users, 8)}` : '';
 		const offers = [...plugin.strategies ?? [], ...plugin.connectors ?? []].join(', ');
 		return make('li', 0, make('b', 0, plugin.plugin ?? fileName(file ?? '')), ` ${plugin.version ?? ''} · ${file ? fileName(file) : 'built in'}`,
 			make('div.note', 0, [offers, plugin.trust === 'pinned' && 'pinned', use].filter(Boolean).join(' · ')),

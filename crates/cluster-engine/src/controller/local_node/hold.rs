@@ -4,7 +4,7 @@ use cluster_core::HoldName;
 
 use crate::holds::Holds;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NodeHold {
     /// The name under which the node's own hold is stored. The controller chooses it, once the node's name is known.
     pub(crate) name: Option<HoldName>,
@@ -25,6 +25,13 @@ impl NodeHold {
             .and_then(|it| holds.get(it).or_else(|| holds.get(&it.without_host())));
         self.own = own.cloned();
         self.machine = holds.get(&HoldName::Machine).cloned();
+    }
+
+    /// Whether the node has the holds that it should.
+    pub(crate) fn is_current(&self, holds: &Holds) -> bool {
+        let mut next = self.clone();
+        next.follow(holds);
+        next == *self
     }
 
     /// Returns why the node is held, if it is.

@@ -1,0 +1,71 @@
+//! Runs the finders' strategies, and turns their lists into local nodes.
+
+use cluster_core::Now;
+
+use super::{
+    Controller,
+    finder::{Finder, Finders},
+    instance::SupervisedInstance,
+    spec::{InstanceId, InstanceSpec},
+};
+use crate::{desired::DesiredState, restart::RestartPolicy, status::FinderStats};
+
+impl Controller {
+    /// Starts, restarts and stops the finders' strategies, after the active state has replaced the `previous` one.
+    pub(super) fn apply_finders(&mut self, previous: &DesiredState, now: Now) {
+        for name in previous.finders.keys() {
+            if !self.active.desired.finders.contains_key(name) {
+                self.stop_instance(&InstanceId::Finder(name.clone()), now);
+            }
+        }
+
+        for (name, finder) in &self.active.desired.finders {
+            let spec = InstanceSpec::of_finder(name, finder);
+            match self.instances.get_mut(&spec.id) {
+                Some(running)
+                    if running.spec.plugin.has_same_options(&spec.plugin)
+                        && running.spec.plugin.code == spec.plugin.code => {}
+                Some(running) => running.replace(spec, RestartPolicy::ALWAYS, now.instant),
+                None => {
+                    let id = spec.id.clone();
+                    self.instances
+                        .insert(id, SupervisedInstance::new(spec, RestartPolicy::ALWAYS, now.instant));
+                }
+            }
+        }
+        self.publish_finders();
+    }
+
+    /// Adds the found services to a state, in place of any that it has.
+    pub(super) fn with_found(&self, mut desired: DesiredState) -> DesiredState {
+        let skipped = self.finders.admit(&mut desired.locals, &self.active.desired.locals);
+        Finders::publish_skipped(skipped, &self.ctx.counters.problems);
+        desired
+    }
+
+    /// Brings the local nodes in line with the finders' lists.
+    pub(super) fn follow_lists(&mut self, now: Now) {
+        let holders = self.holders();
+        let desired = self.with_found(self.active.desired.clone());
+        self.reconcile(&desired, now);
+        self.active.desired = desired;
+        self.assign_holds(&holders);
+    }
+
+    pub(super) fn change_finder(&mut self, name: &str, change: impl FnOnce(&mut Finder)) {
+        if let Some(finder) = self.finders.get_mut(name) {
+            change(finder);
+            self.publish_finders();
+        }
+    }
+
+    /// Tells other threads how the finders are doing.
+    pub(super) fn publish_finders(&self) {
+        self.finders.publish_health(&self.ctx.counters.problems);
+        let stats = self.finders.are_up().filter_map(|(name, is_up)| {
+            let strategy = self.active.desired.finders.get(name)?.strategy.name.clone();
+            Some((name.clone(), FinderStats { strategy, is_up }))
+        });
+        self.ctx.status.set_finders(stats.collect());
+    }
+}
