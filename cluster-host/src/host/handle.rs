@@ -1,7 +1,6 @@
 //! A handle for querying and controlling a running host from any task.
 
 use std::{
-    io,
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
@@ -306,13 +305,9 @@ impl HostHandle {
     }
 
     /// Reloads whenever the config file or a plugin changes, until the host stops.
-    ///
-    /// # Errors
-    /// Fails if the system cannot watch files.
-    pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
-        let Some(reloader) = &self.reloader else {
-            return Ok(());
-        };
-        reloader.reload_on_changes().await
+    pub(crate) async fn reload_on_changes(self) {
+        if let Some(reloader) = &self.reloader {
+            reloader.reload_on_changes().await;
+        }
     }
 }

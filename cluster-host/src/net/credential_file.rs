@@ -100,14 +100,12 @@ impl fmt::Debug for CredentialFileError {
 impl FileId {
     /// Returns the metadata of the file that `path` currently points to.
     pub(crate) fn of(path: &Path) -> Option<Self> {
-        let metadata = fs::metadata(path).ok()?;
-        Some(Self(
-            metadata.ino(),
-            metadata.mode(),
-            metadata.dev(),
-            metadata.len(),
-            metadata.ctime(),
-            metadata.ctime_nsec(),
-        ))
+        fs::metadata(path).ok().as_ref().map(Self::from)
+    }
+}
+
+impl From<&fs::Metadata> for FileId {
+    fn from(file: &fs::Metadata) -> Self {
+        Self(file.ino(), file.mode(), file.dev(), file.len(), file.ctime(), file.ctime_nsec())
     }
 }
