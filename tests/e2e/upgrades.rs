@@ -174,7 +174,12 @@ fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
     let released = options(&read_released("options.txt"));
     let current = options(include_str!("../../cluster-host/src/cli/options/options.txt"));
     assert!(released.len() > 200);
-    assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);
+    // A table moves to a heading of its own once its keys are listed.
+    let has_heading = |option: &str| {
+        let name = option.strip_suffix("`: table = `{}`").and_then(|it| it.rsplit('`').next());
+        name.is_some_and(|name| current.iter().any(|it| it.starts_with(&format!("## `[{name}."))))
+    };
+    assert_eq!(Vec::from_iter(released.difference(&current).filter(|it| !has_heading(it))), [""; 0]);
     for (heading, option) in current.difference(&released).filter_map(|added| added.split_once(" | ")) {
         let is_in_old_table = !option.contains('.') && released.iter().any(|old| old.starts_with(heading));
         let name = option.split(' ').next().unwrap();

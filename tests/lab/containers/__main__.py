@@ -255,7 +255,7 @@ def use_podman(site):
     machine.run("""
         systemctl daemon-reload
         systemctl enable --now podman.socket
-        podman import --change 'CMD=["/usr/bin/python3", "/application.py"]' shop.tar shop
+        podman import --change 'CMD ["/usr/bin/python3", "/application.py"]' shop.tar shop
     """)
     for name in "pod-1", "pod-2":
         start(machine, name, "-p 9100 -l cluster.port=8080 -l cluster.ports.metrics=9100", "podman")

@@ -67,7 +67,7 @@ fn long_the_page_shows_a_member_that_the_failure_detector_does_not_watch() {
             (UdpSocket::bind("127.0.0.1:0").unwrap(), crate::harness::lan::heartbeat("b@127.0.0.2"));
         web_host.host.wait_for("the warning", || {
             socket.send_to(&heartbeat, ("127.0.0.1", lab::GOSSIP_PORT)).unwrap();
-            web_host.host.log().contains("node not watched").then_some(())
+            web_host.host.log().contains("not watched by the failure detector").then_some(())
         });
 
         let browser = Browser::start();
