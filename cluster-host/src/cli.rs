@@ -343,6 +343,10 @@ enum CommandError {
     Daemon(#[from] ClientError),
     #[error("cannot reach cluster-host at {0}: no response")]
     NoResponse(Address),
+    #[error(
+        "no service or daemon named {0} is running{1}; if it has a file, 'cluster-host status' shows what's wrong with that"
+    )]
+    UnknownInstance(Instance, String),
     #[error("cannot send a request to the daemon: {0}")]
     Credentials(#[from] CredentialFileError),
     #[error(transparent)]
@@ -366,7 +370,7 @@ impl CommandError {
             Self::Credentials(_) | Self::Filter(_) | Self::Unusable(_) => Exit::Usage,
             // The reader has exited early, as `head` does.
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Success,
-            Self::Output(_) => Exit::Negative,
+            Self::UnknownInstance(..) | Self::Output(_) => Exit::Negative,
         }
     }
 }

@@ -52,6 +52,8 @@ pub(super) enum Selection {
     Daemon(Option<Instance>),
     /// A service of such a daemon.
     Service { daemon: Option<Instance>, service: Instance },
+    /// No running daemon has such a service, and there's no trace of a daemon with this name. It may be about to start.
+    Unknown(Instance),
 }
 
 impl Selection {
@@ -59,6 +61,7 @@ impl Selection {
     pub(super) fn daemon(&self) -> Option<&Instance> {
         match self {
             Self::Daemon(daemon) | Self::Service { daemon, .. } => daemon.as_ref(),
+            Self::Unknown(daemon) => Some(daemon),
         }
     }
 }
@@ -186,23 +189,37 @@ impl LocalDaemon {
 impl ApiArgs {
     /// Creates a client for the selected daemon.
     pub(super) async fn client(&self) -> Result<Client, CommandError> {
-        Ok(self.client_or(None).await?)
+        match self.selection().await {
+            Selection::Unknown(name) => {
+                Err(CommandError::UnknownInstance(name, prefixed("; ", choices().await)))
+            }
+            selection => Ok(self.client_for(selection, None)?),
+        }
     }
 
-    /// Creates a client for `--api`, or else for `fallback`, or else for the default socket.
+    /// Creates a client for `--api`, or else for `fallback`, or else for the default socket, whether or not a daemon has that.
     pub(super) async fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
-        let Self { address, instance, token_file, ca, cert, key } = self.clone();
-        let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
-        let selection = if address.is_some() {
-            instance.map_or(Selection::Daemon(None), |service| Selection::Service { daemon: None, service })
-        } else {
-            resolve(instance.as_ref()).await
-        };
+        self.client_for(self.selection().await, fallback)
+    }
 
+    async fn selection(&self) -> Selection {
+        match (&self.address, self.instance.clone()) {
+            (Some(_), Some(service)) => Selection::Service { daemon: None, service },
+            (_, instance) => resolve(instance.as_ref()).await,
+        }
+    }
+
+    fn client_for(
+        &self,
+        selection: Selection,
+        fallback: Option<Address>,
+    ) -> Result<Client, CredentialFileError> {
+        let Self { address, token_file, ca, cert, key, .. } = self.clone();
+        let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
         let client = files.client(address.or(fallback), selection.daemon())?;
         Ok(match selection {
             Selection::Service { service, .. } => client.with_instance(service),
-            Selection::Daemon(_) => client,
+            Selection::Daemon(_) | Selection::Unknown(_) => client,
         })
     }
 
@@ -263,9 +280,8 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
     let Some(name) = name else { return Selection::Daemon(None) };
     let named = Selection::Daemon(Some(name.clone()));
     let is_stopped = |error: ClientError| error.kind == ErrorKind::NotRunning;
-    if Instance::all().contains(&Some(name.clone()))
-        && !Client::local(Some(name)).holds().await.is_err_and(is_stopped)
-    {
+    let has_socket = Instance::all().contains(&Some(name.clone()));
+    if has_socket && !Client::local(Some(name)).holds().await.is_err_and(is_stopped) {
         return named;
     }
 
@@ -274,12 +290,17 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
         return Selection::Daemon(None);
     }
     // The unnamed daemon is the first.
+    let mut statuses = BTreeSet::new();
     for daemon in Instance::all() {
-        if Client::local(daemon.as_ref()).with_instance(name.clone()).holds().await.is_ok() {
-            return Selection::Service { daemon, service: name.clone() };
-        }
+        match Client::local(daemon.as_ref()).with_instance(name.clone()).holds().await {
+            Ok(_) => return Selection::Service { daemon, service: name.clone() },
+            Err(error) => statuses.insert(error.status()),
+        };
     }
-    named
+
+    // A daemon that doesn't answer may be the one that has the service.
+    let is_unknown = statuses == [Some(404)].into() && !has_socket && !system_file(Some(name)).exists();
+    if is_unknown { Selection::Unknown(name.clone()) } else { named }
 }
 
 /// Fails if any daemon has returned an error. Each different one is shown once, and the last decides the exit code.

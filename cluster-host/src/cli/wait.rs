@@ -81,7 +81,7 @@ struct UnhealthyTopology {
 }
 
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let mut client = args.api.client().await?;
+    let mut client = args.api.client_or(None).await?;
     let filter = args.filter.parse()?;
 
     // If the daemon isn't responding when time runs out, we don't know the members.
@@ -107,6 +107,9 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
         return Err(error.into());
     }
 
+    if latest.is_err() && args.api.instance.is_some() {
+        args.api.client().await?;
+    }
     let mut outcome = latest?;
     // The events since the last list were only counted, so ask who is missing now.
     if !outcome.reached

@@ -66,6 +66,11 @@ exits 1 cluster-host status
 test "$(grep -cE 'held|draining|not up:' last.log)" = 1
 cluster-host hold --cancel
 prints 'can select: web, api, exporter' cluster-host drain --instance exprter
+for command in drain ready attributes hold 'wait --members 1 --timeout 1s'; do
+    # shellcheck disable=SC2086 # the words are arguments
+    exits 1 cluster-host $command --instance exprter
+    grep 'no service or daemon named exprter is running' last.log
+done
 
 prints "can't change at run time" cluster-host attributes service=db
 
