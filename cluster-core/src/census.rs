@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_types::{SERVICE_ATTRIBUTE, TopologyName};
+use cluster_types::{INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TopologyName};
 use imbl::OrdMap;
 
 use crate::member::{Member, MemberState};
@@ -16,9 +16,11 @@ use crate::member::{Member, MemberState};
 pub struct Census {
     states: StateCounts,
     connected: usize,
-    /// Neither map has an entry without members.
+    /// No map has an entry without members.
     topologies: OrdMap<TopologyName, TopologyCounts>,
     services: OrdMap<Arc<str>, ServiceCounts>,
+    /// How many instances of a service have a role configured, whether or not they hold it.
+    roles: OrdMap<(Arc<str>, Arc<str>), usize>,
 }
 
 /// A number of members for each state.
@@ -91,6 +93,11 @@ impl Census {
         all.filter(|(name, declared)| !name.is_empty() && declared.total() > 0)
     }
 
+    /// Returns each role that an instance has configured, after its service. Both are in lower case, and in order.
+    pub fn roles(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.roles.keys().map(|(service, role)| (service.as_ref(), role.as_ref()))
+    }
+
     pub(crate) fn count(&mut self, member: &Member, step: Step) {
         self.states.count(member.state, step);
         if member.is_connected() {
@@ -127,6 +134,21 @@ impl Census {
             }
             if counts.instances == 0 {
                 self.services.remove(&name);
+            }
+            self.count_roles(&name, member, step);
+        }
+    }
+
+    fn count_roles(&mut self, service: &Arc<str>, member: &Member, step: Step) {
+        let roles = [ROLES_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE]
+            .into_iter()
+            .flat_map(|key| member.attributes.list(key));
+        for role in roles.filter(|role| !role.is_empty()) {
+            let key = (Arc::clone(service), role.to_ascii_lowercase().into());
+            let count = self.roles.entry(key.clone()).or_default();
+            step.apply(count);
+            if *count == 0 {
+                self.roles.remove(&key);
             }
         }
     }

@@ -9,8 +9,8 @@ use std::{
 };
 
 use cluster_types::{
-    Attributes, DAEMON_ATTRIBUTE, Node, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE,
-    TopologyName, host_and_port, is_loopback_host, names,
+    Attributes, DAEMON_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, Node, NodeName, Readiness, Reason, ReasonCode,
+    SERVICE_ATTRIBUTE, TopologyName, host_and_port, is_loopback_host, names,
 };
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
@@ -407,7 +407,15 @@ impl Member {
         self.topologies.iter().any(|report| report.connection != ConnectionState::None)
     }
 
-    pub(crate) fn has_been_up(&self) -> bool {
+    /// Returns the reason for the member's hold, if it's held for maintenance.
+    #[must_use]
+    pub fn hold(&self) -> Option<&str> {
+        self.attributes.get(MAINTENANCE_ATTRIBUTE)
+    }
+
+    /// Whether the member is up, or has been.
+    #[must_use]
+    pub fn has_been_up(&self) -> bool {
         self.state != MemberState::Discovered && !self.evidence.never_up
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod holds;
 mod parts;
 pub(crate) mod readiness;
 mod restart_risks;
+pub(crate) mod roles;
 pub(crate) mod systemd;
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! metrics, and `deploy` has alert rules and a dashboard.
 //!
 //! **Invariant:** label cardinality is bounded. Label values are constants, topology names ([`TOPOLOGIES_MAX`]), as
-//! many service names, and plugin counter names made of lower-case letters, digits and `_`
+//! many service names and roles, and plugin counter names made of lower-case letters, digits and `_`
 //! ([`COUNTER_NAME_BYTES_MAX`]).
 
 mod exposition;
@@ -14,7 +14,7 @@ mod member_hashes;
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
-use cluster_core::{Health, MissingCause, MissingNode, Selected, Snapshot, TopologyName};
+use cluster_core::{Health, MemberState, MissingCause, MissingNode, Selected, Snapshot, TopologyName};
 
 pub(super) use self::member_hashes::MemberHashes;
 use self::{
@@ -141,6 +141,10 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let counts = snapshot.members.census().states();
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count as u64)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
+    let held = |state| snapshot.members.in_state(state).filter(|member| member.hold().is_some()).count();
+    let samples = [MemberState::Discovered, MemberState::Down, MemberState::Leaving]
+        .map(|state| ([("state", state.as_str())], float(held(state) as u64)));
+    metrics.gauge("cluster_members_held", "Members that are held for maintenance, by state.", samples);
     let is_machine_held = backend.machine_hold().is_some();
     let nodes = || local_nodes::all(snapshot).map(|node| ([("node", node.member.name.as_str())], node));
     metrics.gauge(
@@ -184,6 +188,26 @@ fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snap
         }
     }
     metrics.gauge("cluster_service_instances", "Members with the attribute service, by state.", samples);
+    let samples = census.declared_services().take(TOPOLOGIES_MAX).map(|(name, _)| {
+        let is_withheld = snapshot.members.instances(name).all(|it| it.hold().is_some() && !it.has_been_up());
+        ([("cluster", cluster), ("service", name)], is_withheld)
+    });
+    metrics.gauge(
+        "cluster_service_withheld",
+        "1 if all instances of the service are held, and none has been up yet.",
+        samples,
+    );
+    let samples = census.roles().take(TOPOLOGIES_MAX).map(|(name, role)| {
+        (
+            [("cluster", cluster), ("service", name), ("role", role)],
+            float(snapshot.role_holders(name, role) as u64),
+        )
+    });
+    metrics.gauge(
+        "cluster_service_role_holders",
+        "Instances that are up and hold a role, for each configured role.",
+        samples,
+    );
     let samples = census.services().take(TOPOLOGIES_MAX).map(|name| {
         let count = Selected::count(snapshot, name, clock::now().instant);
         ([("cluster", cluster), ("service", name)], count.map_or(true, |it| it.is_stale))

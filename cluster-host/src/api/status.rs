@@ -2,6 +2,8 @@
 //!
 //! `status`, `doctor` and the web page all show these checks, so they can't disagree.
 
+mod causes;
+
 use std::{
     cell::LazyCell,
     collections::BTreeMap,
@@ -18,6 +20,7 @@ use cluster_sdk::{Check, CheckResult};
 use libcluster_engine::{ProblemKind, RequestedServices, Subjects};
 use semver::Version;
 
+use self::causes::REASONS_MAX;
 use super::backend::Backend;
 use crate::{
     clock,
@@ -31,9 +34,6 @@ use crate::{
     },
     text::{count, few, prefixed},
 };
-
-/// How many different reasons are shown for one kind of problem, so that they don't crowd out the other warnings.
-const REASONS_MAX: usize = 10;
 
 /// The checks so far.
 #[derive(Default)]
@@ -71,9 +71,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
 
     let services = services(&snapshot);
     let has_proxies = requested != RequestedServices::None;
-    for service in &services {
-        checks.add_service(service, has_proxies);
-    }
+    checks.add_services(&services, has_proxies);
 
     if !is_withdrawn && let Err(not_ready) = backend.ready() {
         checks.add(Check::warn(
@@ -105,6 +103,11 @@ pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {
         }
     }
 
+    let mut roles = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (service, role) in snapshot.members.census().roles() {
+        roles.entry(service).or_default().insert(role.to_owned(), snapshot.role_holders(service, role));
+    }
+
     let mut services = Vec::new();
     for (name, instances) in snapshot.members.census().declared_services() {
         let count = Selected::count(snapshot, name, now).ok();
@@ -114,6 +117,7 @@ pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {
                 .not_up(not_up.remove(name).unwrap_or_default())
                 .endpoints(count.map(|it| it.endpoints))
                 .stale(count.is_some_and(|it| it.is_stale))
+                .roles(roles.remove(name).unwrap_or_default())
                 .name(name.to_owned())
                 .build(),
         );
@@ -127,6 +131,15 @@ impl Checks {
     }
 
     fn add_for(&mut self, topology: Option<&TopologyName>, check: Check) {
+        self.push(topology, check, 0);
+    }
+
+    /// Adds the reason why a number of members aren't up.
+    fn add_cause(&mut self, check: Check, affected: usize) {
+        self.push(None, check, affected);
+    }
+
+    fn push(&mut self, topology: Option<&TopologyName>, check: Check, affected: usize) {
         let result = match check.result {
             CheckResult::Fail => Verdict::Fail,
             CheckResult::Warn => Verdict::Warn,
@@ -140,6 +153,7 @@ impl Checks {
                 .result(result)
                 .message(message)
                 .help(help)
+                .affected(affected)
                 .build(),
         );
     }
@@ -151,21 +165,29 @@ impl Checks {
         machine_hold: Option<String>,
         snapshot: &Snapshot,
     ) {
-        let mut checks = holds::warnings(&holds::current(machine_hold, None), None, None);
+        let not_up = local_nodes::all(snapshot).filter(|node| !node.member.is_up()).count();
+        for warning in holds::warnings(&holds::current(machine_hold, None), None, None) {
+            self.add_cause(warning, not_up);
+        }
+
         let daemon = backend.instance();
         for node in local_nodes::all(snapshot) {
             let own = holds::current(None, Some(node));
-            checks.extend(holds::warnings(&own, Some(node.member), node.selector(daemon.as_deref())));
+            let mut checks = holds::warnings(&own, Some(node.member), node.selector(daemon.as_deref()));
             if !is_withdrawn(node.member) {
                 checks.push(check_local_node(node));
             }
-            checks.extend(check_weight(node));
+            for check in checks {
+                self.add_cause(check, usize::from(!node.member.is_up()));
+            }
+            if let Some(warning) = check_weight(node) {
+                self.add(warning);
+            }
         }
 
         let hosts = LazyCell::new(|| Interfaces::read().hosts);
-        checks.extend(holds::unused(backend.hold_files(), snapshot, |member| member.is_nearby(&hosts)));
-        for check in checks {
-            self.add(check);
+        for warning in holds::unused(backend.hold_files(), snapshot, |member| member.is_nearby(&hosts)) {
+            self.add(warning);
         }
     }
 
@@ -274,59 +296,36 @@ impl Checks {
             let hosts = Interfaces::read().hosts;
             others.retain(|it| it.reason_code() != Some(ReasonCode::Draining) || !it.is_nearby(&hosts));
         }
-        self.add_not_up(others);
+        for (check, affected) in causes::explain(others) {
+            self.add_cause(check, affected);
+        }
     }
 
-    /// Adds one warning for each reason, starting with whatever went wrong first.
-    fn add_not_up(&mut self, mut members: Vec<&Arc<Member>>) {
-        const HELP: &str = "'cluster-host explain NODE' has the details";
+    /// Adds one warning for the services that are down or uncertain in the same way, as a dead machine's are.
+    fn add_services(&mut self, services: &[Service], has_proxies: bool) {
+        let mut groups = BTreeMap::<_, Vec<&str>>::new();
+        // Uncertain endpoints are normal for a few seconds after a start, so they're only news if someone is asking.
+        for service in
+            services.iter().filter(|it| it.up == 0 || (has_proxies && (it.stale || it.endpoints.is_none())))
+        {
+            let served = match service.endpoints {
+                None => "an error, and keep the servers that they have".to_owned(),
+                Some(endpoints @ 1..) if service.stale => count(endpoints, "stale endpoint"),
+                Some(endpoints) => count(endpoints, "endpoint"),
+            };
+            groups.entry((service.up > 0, served)).or_default().push(&service.name);
+        }
 
-        members.sort_by_key(|member| member.since);
-        let mut groups: Vec<(String, Vec<&NodeName>)> = Vec::new();
-        let mut remaining = Vec::new();
-        for member in members {
-            let of_topologies = || member.topologies.iter().find_map(|topology| topology.reason.as_ref());
-            let reason = member.reason.as_ref().or_else(of_topologies).map(Reason::message);
-            let cause = format!("{}{}", member.state, prefixed(": ", reason));
-
-            if let Some((_, names)) = groups.iter_mut().find(|(known, _)| *known == cause) {
-                names.push(&member.name);
-            } else if groups.len() < REASONS_MAX {
-                groups.push((cause, vec![&member.name]));
+        for ((is_up, served), names) in groups {
+            let name = if let [only] = names[..] { only } else { "NAME" };
+            let names = few(names);
+            self.add(if is_up {
+                let details = format!("the endpoints of {names} are uncertain; proxies receive {served}");
+                Check::warn("service", details, format!("'cluster-host services {name}' has the details"))
             } else {
-                remaining.push(&member.name);
-            }
-        }
-
-        for (cause, names) in groups {
-            self.add(Check::warn("members", format!("not up: {} ({cause})", few(names)), HELP));
-        }
-        if !remaining.is_empty() {
-            let details = format!("not up for other reasons: {}", few(remaining));
-            self.add(Check::warn("members", details, "'cluster-host members' shows them all"));
-        }
-    }
-
-    fn add_service(&mut self, service: &Service, has_proxies: bool) {
-        let name = &service.name;
-        let served = match service.endpoints {
-            None => "an error, and keep the servers that they have".to_owned(),
-            Some(endpoints @ 1..) if service.stale => count(endpoints, "stale endpoint"),
-            Some(endpoints) => count(endpoints, "endpoint"),
-        };
-
-        if service.up == 0 {
-            let details = format!("no instance of {name} is up; proxies receive {served}");
-            let fix = format!("'cluster-host members --service {name}' shows the state of each instance");
-            self.add(Check::fail("service", details, fix));
-        } else if has_proxies && (service.stale || service.endpoints.is_none()) {
-            // This is normal for a few seconds after a start, so it's only news if someone is asking for endpoints.
-            let details = format!("the endpoints of {name} are uncertain; proxies receive {served}");
-            self.add(Check::warn(
-                "service",
-                details,
-                format!("'cluster-host services {name}' has the details"),
-            ));
+                let fix = format!("'cluster-host members --service {name}' shows the state of each instance");
+                Check::fail("service", format!("no instance of {names} is up; proxies receive {served}"), fix)
+            });
         }
     }
 }

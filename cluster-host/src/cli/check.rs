@@ -1,25 +1,29 @@
 //! `cluster-host check`: reports the errors in a config file.
 
+mod scope;
 mod snippet;
 
 use std::{
     collections::BTreeSet,
     fmt,
     io::{self, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::ExitCode,
 };
 
 use anyhow::Result;
 use cluster_core::TopologyName;
-use cluster_loader::PluginRegistry;
 use serde::Serialize;
 
-use super::{Exit, output, plugins::DaemonArgs};
+use self::scope::{Checked, Scope};
+use super::{
+    Exit,
+    machine::{DaemonProcess, check_found_file, unnamed_file_error},
+    output,
+    plugins::DaemonArgs,
+};
 use crate::{
-    config::{self, Config, Diagnostic, address::state_home_of},
-    platform,
-    state::SavedServices,
+    config::{self, Config, Diagnostic},
     text::{count, joined},
 };
 
@@ -28,6 +32,8 @@ Examples:
   cluster-host check --config cluster.toml
   cluster-host check --config cluster.toml --plugins /usr/lib/cluster-host/plugins
   cluster-host check --config cluster.toml --json
+  cluster-host check --service /tmp/web.toml.new
+  cluster-host check --restart
 
 On a terminal, each error is shown with its place in the file. Otherwise it is one line on
 standard output: FILE:LINE: message. Warnings go to standard error.
@@ -38,8 +44,14 @@ The exit code is 0 if the configuration is valid, and 1 if it is not.";
 #[command(after_help = EXAMPLES)]
 pub(super) struct CheckArgs {
     /// Configuration file (TOML)
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["service", "restart"])]
+    config: Option<PathBuf>,
+    /// Check one service's file instead, whatever its name. The config file and the other services aren't read
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "restart"])]
+    service: Option<PathBuf>,
+    /// Only fail if the running daemon wouldn't start again with this program, or would lose a service
+    #[arg(long)]
+    restart: bool,
     #[command(flatten)]
     daemon: DaemonArgs,
     /// Print one JSON object: {valid, errors, warnings, summary}
@@ -92,24 +104,34 @@ struct Summary<'a> {
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    let machine = args.daemon.machine()?;
+    let daemon = machine.selected_with_file(args.config.as_deref());
+    let path = match (&args.config, daemon.and_then(DaemonProcess::trusted_config)) {
+        (Some(given), _) => given.clone(),
+        (None, Some(running)) => running.to_owned(),
+        (None, None) => machine.default_file(),
+    };
+    if args.config.is_none() && args.restart && daemon.is_none() {
+        check_found_file(&path).map_err(|exposure| unnamed_file_error(&path, &exposure))?;
+    }
+    let scope = match &args.service {
+        Some(file) => Scope::Service(file),
+        None if args.restart => Scope::Restart(daemon.map(|it| it.services.clone()).unwrap_or_default()),
+        None => Scope::Everything,
+    };
+
     // A problem with the plugin directory is only reported if a topology needs a plugin.
-    let mut registry = args.daemon.scan(&args.daemon.machine()?, &args.config)?;
+    let mut registry = args.daemon.scan(&machine, &path)?;
     let format = match (args.json, output::is_for_terminal()) {
         (true, _) => Format::Json,
         (false, true) => Format::Snippets,
         (false, false) => Format::Lines,
     };
-    report(&args.config, &mut registry, format, out)
+    report(&scope.check(&path, &mut registry), format, out)
 }
 
-fn report(
-    path: &Path,
-    registry: &mut PluginRegistry,
-    format: Format,
-    out: &mut dyn Write,
-) -> Result<ExitCode> {
-    let checked = load(path, registry);
-    let (diagnostics, summary) = match &checked {
+fn report(checked: &Checked, format: Format, out: &mut dyn Write) -> Result<ExitCode> {
+    let (diagnostics, summary) = match checked {
         Ok((config, warnings)) => (warnings, Some(Summary::of(config))),
         Err(errors) => (errors, None),
     };
@@ -141,17 +163,6 @@ fn report(
         writeln!(out, "ok: {summary}")?;
     }
     Ok(Exit::success_if(valid).into())
-}
-
-/// Returns a configuration with its warnings. Unlike the daemon, this also fails for a bad service or plugin.
-fn load(path: &Path, registry: &mut PluginRegistry) -> Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>> {
-    let saved = SavedServices::to_check(path, state_home_of(path, &platform::variable));
-    let loaded = config::load_file(path, &saved, &platform::variable, Some(registry))?;
-    let warnings = config::warnings(&loaded);
-
-    let mut errors = loaded.plugin_errors;
-    errors.extend(loaded.service_errors.into_iter().map(|it| it.error));
-    if errors.is_empty() { Ok((loaded.config, warnings)) } else { Err(errors) }
 }
 
 impl<'a> From<&'a Diagnostic> for DiagnosticJson<'a> {

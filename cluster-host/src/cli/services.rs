@@ -1,6 +1,9 @@
 //! `cluster-host services`
 
-use std::io::{self, Write};
+use std::{
+    fmt::Display,
+    io::{self, Write},
+};
 
 use clap::Args;
 use cluster_client::{Endpoints, Service, ServiceQuery};
@@ -123,7 +126,10 @@ fn print_endpoints(out: &mut dyn Write, selected: &Endpoints, colour: Colour) ->
 }
 
 pub(super) fn print_table(out: &mut dyn Write, services: &[Service], colour: Colour) -> io::Result<()> {
-    let mut table = Table::new(&["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"], colour);
+    let has_roles = services.iter().any(|service| !service.roles.is_empty());
+    let mut titles = vec!["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"];
+    titles.extend(has_roles.then_some("ROLE HOLDERS"));
+    let mut table = Table::new(&titles, colour);
     for service in services {
         let up = service.up;
         let state = match (up, service.not_up.len()) {
@@ -139,7 +145,11 @@ pub(super) fn print_table(out: &mut dyn Write, services: &[Service], colour: Col
         };
 
         let share = format!("{up} of {}", up + service.not_up.len());
-        table.row(&[&service.name, &state, &share, &endpoints, &few(&service.not_up)]);
+        let not_up = few(&service.not_up);
+        let roles =
+            few(&Vec::from_iter(service.roles.iter().map(|(role, holders)| format!("{role}={holders}"))));
+        let cells: [&dyn Display; 6] = [&service.name, &state, &share, &endpoints, &not_up, &roles];
+        table.row(&Vec::from_iter(cells.into_iter().take(titles.len())));
     }
     table.print(out)
 }

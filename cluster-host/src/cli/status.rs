@@ -69,7 +69,9 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
         // The daemons share their view of the cluster, and so most of their warnings.
         let Status { member_counts, services, checks: found, .. } = daemon.client.status().await?;
         for check in found {
-            if check.result != Verdict::Pass && !checks.contains(&check) {
+            let is_same =
+                |other: &StatusCheck| (&other.topology, &other.message) == (&check.topology, &check.message);
+            if check.result != Verdict::Pass && !checks.iter().any(is_same) {
                 checks.push(check);
             }
         }

@@ -70,6 +70,8 @@ pub(crate) struct LoadedConfig {
 /// An error in a service's table or file.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceError {
+    /// The name of the table or file, unless the error is about the drop-in directory.
+    pub(crate) service: Option<String>,
     pub(crate) error: Diagnostic,
     pub(crate) fate: ServiceFate,
 }
@@ -105,7 +107,7 @@ struct Series {
 
 impl Diagnostic {
     /// Creates an error about the whole file.
-    pub(super) fn about_file(file: &Path, line: Option<usize>, message: String) -> Self {
+    pub(crate) fn about_file(file: &Path, line: Option<usize>, message: String) -> Self {
         Self {
             severity: Severity::Error,
             origin: DiagnosticOrigin::Config,
@@ -131,7 +133,7 @@ impl Diagnostic {
     }
 
     #[must_use]
-    pub(super) fn into_warning(mut self) -> Self {
+    pub(crate) fn into_warning(mut self) -> Self {
         self.severity = Severity::Warning;
         self
     }

@@ -25,7 +25,7 @@ use super::{
     file_rules::FileRules,
     hooks,
     problems::Problems,
-    services::{self, NothingRuns, Running, Tables},
+    services::{self, NothingRuns, Running, ServiceFiles, Tables},
     settings::WrittenSecret,
     short_form::{self, Expansion},
     text::read,
@@ -66,7 +66,7 @@ impl Config {
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, ConfigErrors> {
         let document = parse_document(path, text, env).map_err(ConfigErrors)?;
-        load(path, document, Some(&NothingRuns), env, None).map_err(ConfigErrors)
+        load(path, document, Some(ServiceFiles::Installed(&NothingRuns)), env, None).map_err(ConfigErrors)
     }
 }
 
@@ -80,7 +80,19 @@ pub(crate) fn load_file(
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    load(path, read_document(path, env)?, Some(running), env, registry)
+    load(path, read_document(path, env)?, Some(ServiceFiles::Installed(running)), env, registry)
+}
+
+/// Loads one service's `file` as the only one of a configuration at `path`, which isn't read. That one may not exist yet,
+/// or need the daemon's environment.
+pub(crate) fn load_service_file(
+    file: &Path,
+    path: &Path,
+    env: &dyn Fn(&str) -> Option<String>,
+    registry: &mut PluginRegistry,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    const SURROUNDINGS: &str = "cluster = 'any'\nsecret = 'no daemon uses this secret'\nseeds = ['127.0.0.1']\nstate.enabled = false";
+    load(path, parse_document(path, SURROUNDINGS, env)?, Some(ServiceFiles::Only(file)), env, Some(registry))
 }
 
 /// Reads only a file's `[plugins]`. Errors elsewhere are ignored, because a command often lacks the daemon's environment.
@@ -133,16 +145,16 @@ fn parse_document(
         .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])
 }
 
-/// Creates the typed configuration. It only has services if the caller says which ones are `running`. Given a registry, this
+/// Creates the typed configuration. It only has services if the caller says where their files are. Given a registry, this
 /// also has the plugins check their options.
 fn load(
     path: &Path,
     mut document: Document,
-    running: Option<&dyn Running>,
+    service_files: Option<ServiceFiles<'_>>,
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let services = running.map(|running| (running, Tables::take(&mut document)));
+    let services = service_files.map(|files| (files, Tables::take(&mut document)));
     let Document { mut value, spans, mut errors, .. } = document;
     // JSON from a parent process has no lines, and follows libcluster's rules.
     let directory = path.parent().filter(|_| !spans.is_empty());
@@ -175,8 +187,8 @@ fn load(
     let mut errors = shortened(errors);
     loaded.derived_address = parser.expansion.derived;
     // The services depend on the general settings, so errors there would be reported again for each of them.
-    if let Some((running, tables)) = services.filter(|_| errors.is_empty()) {
-        services::load(&mut loaded, tables, running, &parser.hints, env);
+    if let Some((files, tables)) = services.filter(|_| errors.is_empty()) {
+        services::load(&mut loaded, tables, files, &parser.hints, env);
     }
 
     // Without the general settings we don't know which plugins are pinned, so we must not load any.

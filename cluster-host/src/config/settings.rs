@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
-use cluster_core::{SERVICE_ATTRIBUTE, TopologyName};
+use cluster_core::{Reason, SERVICE_ATTRIBUTE, TopologyName};
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use cluster_sdk::{
     LocalNode, Secret,
@@ -192,6 +192,16 @@ impl Config {
     /// Returns `advertise` from `[failure_detector]`.
     pub(crate) fn advertised(&self) -> Option<SocketAddr> {
         self.failure_detector.as_ref()?.advertise
+    }
+
+    /// Reads the files of tokens, certificates and secrets that a start needs, and returns the failure detector's secrets.
+    pub(crate) fn read_credentials(&self) -> Result<Vec<String>, Reason> {
+        let unreadable = |why: String, what| {
+            Reason::new(why).with_help(format!("restore the {what}, and let the daemon's user read it"))
+        };
+        self.api.access().load().map_err(|error| unreadable(error.to_string(), "file"))?;
+        let secrets = self.failure_detector.as_ref().map(FailureDetectorConfig::secrets).transpose();
+        Ok(secrets.map_err(|reason| unreadable(reason.to_string(), "secret"))?.unwrap_or_default())
     }
 
     /// Adds the errors in the top-level attributes.

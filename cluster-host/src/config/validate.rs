@@ -93,13 +93,15 @@ fn ask_finders(loaded: &mut LoadedConfig, registry: &PluginRegistry) {
     let mut found = Vec::new();
     for (name, finder) in loaded.config.finders() {
         let (_, Some(problem)) = finder.plugin().resolve_finder(registry, &surroundings) else { continue };
+        let mut errors = Vec::new();
         for error in problem.errors {
             let error = loaded.locate_in_service(name, loaded.service_files.get(name), error.within("node"));
-            found.push(Diagnostic { origin: problem.origin, ..error });
+            errors.push(Diagnostic { origin: problem.origin, ..error });
         }
+        let of_service = |error| ServiceError { service: Some(name.clone()), error, fate: ServiceFate::Kept };
+        found.extend(shortened(errors).into_iter().map(of_service));
     }
-    let errors = shortened(found).into_iter().map(|error| ServiceError { error, fate: ServiceFate::Kept });
-    loaded.service_errors.extend(errors);
+    loaded.service_errors.extend(found);
 }
 
 /// Adds the errors in a plugin process's `env`, with keys relative to the topology.

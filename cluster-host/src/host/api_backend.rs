@@ -76,7 +76,11 @@ impl Backend for HostHandle {
                 member_versions.extend(services.iter().map(|(_, member)| (member.name.clone(), version())));
             }
             member_versions.retain(|name, _| snapshot.members.contains_key(name));
+            let found_by = snapshot.local_nodes().filter_map(|(status, _)| {
+                Some((status.key.instance()?.to_owned(), status.found.as_ref()?.finder.to_string()))
+            });
             Daemon::builder()
+                .found_by(found_by.collect())
                 .version(env!("CARGO_PKG_VERSION").to_owned())
                 .config_file(self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)))
                 .plugin_directories(

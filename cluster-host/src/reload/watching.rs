@@ -38,7 +38,11 @@ pub(crate) struct FileStamps(Vec<(PathBuf, Stamp)>);
 enum Stamp {
     File(FileId),
     /// Its times would also change for a temporary file that has come and gone.
-    Directory { inode: u64, mode: u32, owner: (u32, u32) },
+    Directory {
+        inode: u64,
+        mode: u32,
+        owner: (u32, u32),
+    },
 }
 
 /// The system's notifications, if it gives us any.
@@ -49,7 +53,8 @@ impl ConfigReloader {
     pub(crate) async fn reload_on_changes(&self) {
         let mut has_warned = false;
         loop {
-            let watcher = self.read_files(|config, plugins| FileWatcher::new(watched_paths(config, plugins))).await;
+            let watcher =
+                self.read_files(|config, plugins| FileWatcher::new(watched_paths(config, plugins))).await;
             if let Some(Err(error)) = &watcher
                 && !std::mem::replace(&mut has_warned, true)
             {
@@ -58,7 +63,9 @@ impl ConfigReloader {
             let mut notifications = Notifications(watcher.and_then(Result::ok));
 
             // Compare only once the watcher exists, so that no change can slip in between.
-            while !self.is_outdated().await && timeout(COMPARE_INTERVAL, notifications.next()).await.is_err() {}
+            while !self.is_outdated().await && timeout(COMPARE_INTERVAL, notifications.next()).await.is_err()
+            {
+            }
             let _still_changing = timeout(QUIET_WAIT_MAX, self.wait_quiet(&mut notifications)).await;
 
             // A reload that somebody else has begun may be reading the same change.
@@ -72,7 +79,9 @@ impl ConfigReloader {
     async fn wait_quiet(&self, notifications: &mut Notifications) {
         loop {
             let before = self.read_files(FileStamps::new).await;
-            if timeout(QUIET, notifications.next()).await.is_err() && self.read_files(FileStamps::new).await == before {
+            if timeout(QUIET, notifications.next()).await.is_err()
+                && self.read_files(FileStamps::new).await == before
+            {
                 return;
             }
         }
@@ -125,7 +134,11 @@ impl Stamp {
     fn of(path: &Path) -> Option<Self> {
         let metadata = fs::metadata(path).ok()?;
         Some(if metadata.is_dir() {
-            Self::Directory { inode: metadata.ino(), mode: metadata.mode(), owner: (metadata.uid(), metadata.gid()) }
+            Self::Directory {
+                inode: metadata.ino(),
+                mode: metadata.mode(),
+                owner: (metadata.uid(), metadata.gid()),
+            }
         } else {
             Self::File(FileId::from(&metadata))
         })

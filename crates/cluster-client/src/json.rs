@@ -119,6 +119,10 @@ pub struct Daemon {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[builder(default)]
     pub instances: BTreeMap<String, NodeName>,
+    /// For each of those that a strategy has found, the name of that strategy's table or file. It is absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[builder(default)]
+    pub found_by: BTreeMap<String, String>,
 }
 
 /// Response of `/v1/topologies`.

@@ -56,6 +56,10 @@ pub struct Service {
     pub endpoints: Option<usize>,
     /// Whether some endpoints are only the last known ones.
     pub stale: bool,
+    /// For each role that an instance has configured, the number of instances that hold it. It is absent without roles.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[builder(default)]
+    pub roles: BTreeMap<String, usize>,
 }
 
 /// One thing that the daemon has checked.
@@ -73,6 +77,15 @@ pub struct StatusCheck {
     pub message: String,
     /// Suggested fix.
     pub help: Option<String>,
+    /// The number of members that aren't up because of this. It is absent if there are none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[builder(default)]
+    pub affected: usize,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 /// Result of a [`StatusCheck`].

@@ -99,6 +99,47 @@ fn saving_editing_and_deleting_a_file_needs_no_restart() {
 }
 
 #[test]
+fn a_change_that_the_system_does_not_report_is_applied_too() {
+    let home = private_directory();
+    let host = start_two(&home, "");
+
+    // A directory's watch misses a write through a hard link in another one.
+    let other_name = host.config_file().with_file_name("elsewhere");
+    fs::hard_link(drop_in_directory(&host).join("web-2.toml"), &other_name).unwrap();
+    run(&host, "reload", 0);
+    for port in ["8082", "8083"] {
+        fs::write(&other_name, SECOND_FILE.replace("8081", port)).unwrap();
+        host.wait_for("the new port", || {
+            endpoints(&host, "web").contains(&format!("127.0.0.1:{port}")).then_some(())
+        });
+    }
+}
+
+#[test]
+fn status_and_the_metrics_count_a_roles_holders_and_warn_if_a_primary_is_missing() {
+    let home = private_directory();
+    let roles =
+        "roles.primary.exec = ['false']\nroles.replica.exec = ['true']\nroles.backup.exec = ['false']\n";
+    let host = start(&home, &format!("{WEB_TABLE}{roles}"));
+
+    let status = host
+        .wait_for("the warning", || Some(outcome(&host.cli("status")).1).filter(|it| it.contains("role:")));
+    assert!(status.contains("backup=0, primary=0, replica=1\n"), "{status}");
+    assert!(status.contains("warn  role: no instance holds the role: primary of web\n"), "{status}");
+    let metrics = host.client().get("/metrics").unwrap();
+    for (role, holders) in [("primary", 0), ("replica", 1)] {
+        let line = format!(
+            "cluster_service_role_holders{{cluster=\"shop\",service=\"web\",role=\"{role}\"}} {holders}\n"
+        );
+        assert!(metrics.body().contains(&line), "{}", metrics.body());
+    }
+
+    let config = fs::read_to_string(host.config_file()).unwrap();
+    write_file(&host.config_file(), &config.replace("primary.exec = ['false']", "primary.exec = ['true']"));
+    host.wait_for("no warning", || outcome(&host.cli("status")).1.contains("no warnings").then_some(()));
+}
+
+#[test]
 fn a_bad_file_costs_only_its_own_node_and_changes_no_running_one() {
     let home = private_directory();
     let host = start_two(&home, "");

@@ -1,5 +1,6 @@
 use std::{fs, path::Path};
 
+use cluster_loader::PluginRegistry;
 use cluster_sdk::{ConfigError, Context, Discover, LocalNode, View, schemars, serde};
 use expect_test::{Expect, expect};
 
@@ -57,7 +58,7 @@ fn run_as(text: &str, format: Format) -> (ExitCode, String) {
     let mut registry =
         registry.with_builtin(crate::connectors::plugin()).unwrap().with_builtin(picky::plugin()).unwrap();
     let mut out = Vec::new();
-    let code = report(&path, &mut registry, format, &mut out).unwrap();
+    let code = report(&Scope::Everything.check(&path, &mut registry), format, &mut out).unwrap();
     let out = String::from_utf8(out).unwrap();
     (code, out.replace(&scratch.path().display().to_string(), "DIR"))
 }
@@ -209,8 +210,12 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
 #[test]
 fn a_missing_file_is_one_error() {
     let mut out = Vec::new();
-    let code =
-        report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Lines, &mut out).unwrap();
+    let code = report(
+        &Scope::Everything.check(Path::new("/no/such.toml"), &mut PluginRegistry::new()),
+        Format::Lines,
+        &mut out,
+    )
+    .unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         /no/such.toml: cannot open the file: No such file or directory (os error 2)
@@ -352,8 +357,12 @@ fn json_contains_syntax_errors_and_missing_files() {
         "#]],
     );
     let mut out = Vec::new();
-    let code =
-        report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Json, &mut out).unwrap();
+    let code = report(
+        &Scope::Everything.check(Path::new("/no/such.toml"), &mut PluginRegistry::new()),
+        Format::Json,
+        &mut out,
+    )
+    .unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         {

@@ -1,6 +1,9 @@
 //! What a running daemon says about itself, and what the kernel says about its process.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use cluster_client::{Address, Client};
 use tokio::net::UnixStream;
@@ -16,6 +19,8 @@ pub(in crate::cli) struct DaemonProcess {
     /// Its config file. The daemon's user can claim any path here.
     pub(in crate::cli) config_file: Option<PathBuf>,
     pub(in crate::cli) plugin_directories: Vec<PathBuf>,
+    /// The names of the tables and files that its services come from.
+    pub(in crate::cli) services: BTreeSet<String>,
 }
 
 impl DaemonProcess {
@@ -30,6 +35,11 @@ impl DaemonProcess {
             user: DaemonUser::of_peer(peer),
             config_file: daemon.config_file.map(PathBuf::from),
             plugin_directories: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
+            services: daemon
+                .instances
+                .keys()
+                .map(|name| daemon.found_by.get(name).unwrap_or(name).clone())
+                .collect(),
         })
     }
 
