@@ -4,6 +4,7 @@ mod filter;
 mod freshness;
 mod layout;
 mod load;
+mod machines;
 mod opening;
 mod safety;
 mod services;
@@ -19,7 +20,7 @@ use test_support::{free_port, http::Client, write_file};
 
 use crate::harness::{
     browser::Browser,
-    host::{BASIC, Host, Launch, Plugins, private_directory},
+    host::{BASIC, Host, Launch, Plugins, cluster_host, outcome, private_directory},
 };
 
 /// A daemon whose API listens on a TCP port, so that a browser can open the page.
@@ -95,6 +96,12 @@ impl WebHost {
 
     fn address(&self) -> String {
         format!("http://127.0.0.1:{}/", self.port)
+    }
+
+    /// Runs a command against the daemon, and returns what it prints.
+    fn cli(&self, command: &str) -> String {
+        let api = format!("http://127.0.0.1:{}", self.port);
+        outcome(&cluster_host(&Vec::from_iter(command.split(' ').chain(["--api", &api])))).1
     }
 
     /// Opens the page in a new browser, and waits for its verdict.

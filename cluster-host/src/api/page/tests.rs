@@ -71,7 +71,7 @@ fn the_served_modules_are_those_that_are_imported() {
 fn the_page_is_small_and_loads_nothing_from_other_servers() {
     let all = Vec::from_iter(FILES.iter().map(text));
     let bytes: usize = all.iter().map(|text| text.len()).sum();
-    assert!(bytes < 112 * 1024, "{bytes} bytes");
+    assert!(bytes < 128 * 1024, "{bytes} bytes");
     for text in &all {
         // This is the name of an XML namespace. The browser does not load it.
         let text = text.replace("http://www.w3.org/2000/svg", "");

@@ -143,7 +143,7 @@ fn long_the_focus_never_goes_behind_the_details() {
 
 #[test]
 #[ignore = "make test-long"]
-fn long_the_summary_names_a_dead_member_first_and_says_why() {
+fn long_the_summary_names_a_dead_member_first_and_has_a_line_for_each_cause() {
     lab::run(0, |_| {
         let mut nodes = Vec::from_iter((0..10).map(|number| json!(format!("a{number}@127.0.0.1"))));
         nodes.push(json!("z@127.0.0.2"));
@@ -155,7 +155,9 @@ fn long_the_summary_names_a_dead_member_first_and_says_why() {
 
         drop(application);
         browser.wait_text("#verdict", "11 of 11 members not up: z@127.0.0.2, ");
-        browser.wait("/^z@127.0.0.2: .*connection/i.test(document.getElementById('causes').textContent)");
+        browser.wait(
+            "/^not up: z@127.0.0.2 .*connection/im.test(document.getElementById('causes').textContent)",
+        );
         browser.save_screenshot("dead-first");
     });
 }

@@ -123,6 +123,7 @@ fn long_the_page_asks_again_when_its_token_is_revoked() {
 
         write_token(&file, SECOND);
         browser.wait(&format!("document.getElementById('token').open && !({IS_LIVE})"));
+        assert_eq!(browser.value("sessionStorage.length"), 0);
         paste(&browser, "the token is invalid", SECOND);
         browser.wait(IS_LIVE);
     });

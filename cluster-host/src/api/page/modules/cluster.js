@@ -24,6 +24,8 @@ export const cluster = {
 	served: new Map(),
 	/** @type {Api.StatusCheck[]} */
 	warnings: [],
+	/** @type {Api.StatusCheck[]} Why members aren't up, beginning with what affects the most. */
+	causes: [],
 };
 
 /**
@@ -31,6 +33,15 @@ export const cluster = {
  * @returns {string | undefined}
  */
 export const serviceOf = (member) => member.attributes.service?.toLowerCase();
+
+/**
+ * Returns the host in the name of the member's daemon. A container's own name may have another.
+ * @param {Api.Member} member
+ */
+export function machineOf({ name, attributes }) {
+	const daemon = attributes.daemon_node ?? name;
+	return daemon.slice(daemon.indexOf('@') + 1);
+}
 
 /**
  * Returns the state to show, which is only `up` if the daemon has confirmed that.

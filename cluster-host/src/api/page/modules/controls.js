@@ -9,20 +9,21 @@ import { parseQuery } from './query.js';
 import { renderTable, stepInTable, table } from './table.js';
 
 const THEMES = ['system', 'light', 'dark'];
+const VIEWS = ['map', 'machines', 'table'];
 
 /** @type {Record<string, () => void>} */
 const KEYS = {
 	'/': () => id('filter').focus(),
 	'?': () => dialogById('help').showModal(),
 	m: () => view('map'),
+	g: () => view('machines'),
 	t: () => view('table'),
 	p: () => id('pause').click(),
 };
 
 export function bindControls() {
 	on(id('filter'), 'input', applyFilter);
-	on(id('view-map'), 'click', () => view('map'));
-	on(id('view-table'), 'click', () => view('table'));
+	for (const name of VIEWS) on(id(`view-${name}`), 'click', () => view(name));
 	on(id('theme'), 'click', () => theme(THEMES[(THEMES.indexOf(localStorage.getItem('theme') ?? 'system') + 1) % THEMES.length]));
 	on(id('help-open'), 'click', () => dialogById('help').showModal());
 	on(id('drawer-close'), 'click', closeDetails);
@@ -41,11 +42,12 @@ function applyFilter() {
 /** @param {string} name */
 function view(name) {
 	shown.view = name;
-	id('map').hidden = name !== 'map';
+	id('map').hidden = name === 'table';
 	id('table').hidden = name !== 'table';
-	setAttribute(id('view-map'), 'aria-pressed', name === 'map');
-	setAttribute(id('view-table'), 'aria-pressed', name === 'table');
+	for (const other of VIEWS) setAttribute(id(`view-${other}`), 'aria-pressed', other === name);
 	renderTable();
+	dirty.structure = true;
+	draw();
 }
 
 /** @param {string} name */

@@ -2,7 +2,7 @@
 
 import { requestEvents } from './api.js';
 import { cluster } from './cluster.js';
-import { closest, id, inputById, make, on, setAttribute, setText } from './dom.js';
+import { all, closest, id, inputById, isChord, make, on, setAttribute, setText } from './dom.js';
 import { openDrawer } from './drawer.js';
 import { dirty, draw } from './frame.js';
 import { matches, parseQuery } from './query.js';
@@ -32,9 +32,11 @@ const eventsShown = { terms: /** @type {import('./query.js').Term[]} */ ([]), is
  * same types for both.
  * @param {string} type
  * @param {Api.ReasonCode | null | undefined} code
+ * @param {Api.Member | null | undefined} member
  */
-function kindOf(type, code) {
+function kindOf(type, code, member) {
 	const isPlanned = code === 'draining' || code === 'terminating' || code === 'left';
+	if (type === 'node_down' && code === 'draining' && member?.attributes.maintenance) return 'held';
 	if (isPlanned && type === 'node_down') return code === 'draining' ? 'draining' : 'leaving';
 	if (isPlanned && type === 'node_left') return 'left';
 	return type;
@@ -45,7 +47,7 @@ function kindOf(type, code) {
  * @param {Pick<Api.Event | Api.Resync, 'type' | 'at'> & Partial<Omit<Api.Event, 'type'> & Pick<Api.Resync, 'members'>>} event
  */
 const entryOf = ({ type, at, node, member, members: list, topology, status, reason, reason_code: code, changed }) =>
-	({ type, kind: kindOf(type, code), at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
+	({ type, kind: kindOf(type, code, member), at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
 
 /** Adds the events that the last resync has replaced to the list. They change no member. */
 export async function loadHistory() {
@@ -108,7 +110,7 @@ function subjectOf({ type, kind, node, topology, state, reason }) {
 
 /** @param {Entry} entry */
 function eventRow({ type, kind, at, node, changed, state, topology, reason, names }) {
-	const about = node ? make('button.node-name', { 'data-name': node }, node) : names || topology || '';
+	const about = node ? make('button.node-name', { 'data-name': node, tabindex: '-1' }, node) : names || topology || '';
 	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', changed && `changed: ${changed.join(', ')}`, reason].filter(Boolean).join(' · ');
 	return make('li', { 'data-kind': kind },
 		make('time', { datetime: at, title: moment(at) }, clockOrDay(at)),
@@ -119,6 +121,15 @@ function eventRow({ type, kind, at, node, changed, state, topology, reason, name
 on(id('events'), 'click', (event) => {
 	const button = closest(event, '.node-name');
 	if (button?.dataset.name) openDrawer(button.dataset.name, button);
+});
+// The list is one stop for Tab, and the arrow keys reach its nodes.
+on(id('events'), 'keydown', (event) => {
+	const buttons = all(id('events'), '.node-name');
+	const at = buttons.findIndex((button) => button === event.target);
+	const to = { ArrowUp: at - 1, ArrowDown: at + 1, Home: 0, End: buttons.length - 1 }[event.key];
+	if (to === undefined || !buttons[to] || isChord(event)) return;
+	event.preventDefault();
+	buttons[to].focus();
 });
 on(id('pause'), 'click', () => {
 	eventsShown.isPaused = !eventsShown.isPaused;

@@ -1,10 +1,10 @@
 // The map, which shows each member as a tile.
 
-import { cluster, members, reasonOf, serviceOf, stateOf } from './cluster.js';
+import { cluster, machineOf, members, reasonOf, serviceOf, stateOf } from './cluster.js';
 import { all, closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
 import { onSelect, openDrawer, origin, select, selected } from './drawer.js';
 import { stateText } from './explanation.js';
-import { isFiltered, isShown } from './filter.js';
+import { isFiltered, isShown, shown } from './filter.js';
 import { dirty } from './frame.js';
 import { healthMark, showHealth } from './health.js';
 import { serviceState, services } from './services.js';
@@ -14,6 +14,8 @@ import { waysOf } from './topologies.js';
 
 /** Maximum number of tiles of one topology. */
 const TILES_MAX = 2000;
+/** Maximum number of sections. */
+const SECTIONS_MAX = 500;
 /** Maximum number of members that are shown as cards, and as chips. More are shown as dots, except in a small topology. */
 const CARDS_MAX = 24, CHIPS_MAX = 240;
 /** Maximum number of changes that flash in one frame. */
@@ -24,9 +26,9 @@ const wantsMotion = matchMedia('(prefers-reduced-motion: no-preference)');
 /**
  * @typedef {object} Section
  * @property {string} name
- * @property {boolean} isService
+ * @property {'service' | 'machine' | 'topology'} kind
  * @property {boolean} isSelf Whether it shows only the local node.
- * @property {number} total Number of its members.
+ * @property {string[]} names All of its members.
  * @property {number} shown Number of its members that match the filter.
  * @property {(name: string) => string} shorten
  * @property {Map<string, HTMLElement>} tiles
@@ -39,43 +41,53 @@ const wantsMotion = matchMedia('(prefers-reduced-motion: no-preference)');
  */
 
 /**
- * Sections of the map, by the name of a topology, or by `SERVICE` and the name of a service.
+ * Sections of the map, by the name of a topology, or by `SERVICE` or `MACHINE` and the name of one.
  * @type {Map<string, Section>}
  */
 const sections = new Map();
 /** Section of members that no topology reports, such as the local node. */
 const NO_TOPOLOGY = '';
-/** A topology's name can't begin like this, and it sorts first. */
-const SERVICE = ' ';
+/** A topology's name can't begin like these, and they sort first. */
+const SERVICE = ' ', MACHINE = '\t';
+
+/** @param {Api.Member} member */
+const isUp = (member) => stateOf(member) === 'up';
 
 export function renderMap() {
 	const map = id('map');
+	/** @type {Map<string, { names: string[], matches: Api.Member[] }>} */
 	const groups = new Map();
-	const totals = new Map();
 	let matching = 0;
 	for (const member of members.values()) {
 		const is = isShown(member);
 		if (is) matching += 1;
-		for (const name of sectionsOf(member)) {
-			if (!groups.has(name)) groups.set(name, []);
-			totals.set(name, (totals.get(name) ?? 0) + 1);
-			if (is) groups.get(name).push(member);
+		for (const key of sectionsOf(member)) {
+			const group = groups.get(key) ?? { names: [], matches: [] };
+			groups.set(key, group);
+			group.names.push(member.name);
+			if (is) group.matches.push(member);
 		}
 	}
 	setText(id('members-count'), isFiltered() ? `${num(matching)} of ${num(members.size)}` : num(members.size));
 	const empty = id('empty');
 	empty.hidden = matching > 0;
 	setText(empty, !cluster.epoch ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
-	let place = null;
-	for (const name of [...groups.keys()].sort(collator.compare).reverse()) {
-		const section = sections.get(name) ?? addSection(name);
-		section.total = totals.get(name) ?? 0;
-		fillSection(section, groups.get(name), matching);
+
+	const candidates = [...groups].filter(([, { matches }]) => matches.length).sort(([a], [b]) => collator.compare(a, b));
+	const troubled = candidates.filter(([, { matches }]) => !matches.every(isUp));
+	const drawn = new Set([...new Set([...troubled, ...candidates].map(([key]) => key))].slice(0, SECTIONS_MAX));
+	id('map-more').hidden = drawn.size === candidates.length;
+	setText(id('map-more'), `… and ${count(candidates.length - drawn.size, 'more group')}, whose members the filter and the table find.`);
+	let place = id('map-more');
+	for (const [key, { names, matches }] of candidates.filter(([key]) => drawn.has(key)).reverse()) {
+		const section = sections.get(key) ?? addSection(key);
+		section.names = names;
+		fillSection(section, matches, matching);
 		if (section.element.nextSibling !== place || !section.element.isConnected) map.insertBefore(section.element, place);
 		place = section.element;
 	}
 	for (const [name, section] of sections) {
-		if (groups.has(name)) continue;
+		if (drawn.has(name)) continue;
 		section.element.remove();
 		sections.delete(name);
 	}
@@ -93,7 +105,7 @@ function addSection(key) {
 	const element = make('section.topology', { 'aria-label': name || 'Without a topology' }, make('header', 0, title, health, what), tiles, more);
 	/** @type {Section} */
 	const section = {
-		name, isService: key.startsWith(SERVICE), isSelf: false, total: 0, shown: 0, shorten: (whole) => whole,
+		name, kind: key.startsWith(SERVICE) ? 'service' : key.startsWith(MACHINE) ? 'machine' : 'topology', isSelf: false, names: [], shown: 0, shorten: (whole) => whole,
 		tiles: new Map(), element, title, health, what, box: tiles, more,
 	};
 	sections.set(key, section);
@@ -110,15 +122,13 @@ function fillSection(section, list, matching) {
 	section.shown = list.length;
 	section.isSelf = list.every((member) => member.self);
 	if (list.length > TILES_MAX) {
-		/** @param {Api.Member} member */
-		const isUp = (member) => stateOf(member) === 'up';
 		list = [...list.filter((member) => !isUp(member)), ...list.filter(isUp)].slice(0, TILES_MAX);
 	}
 	const left = section.shown - list.length;
 	section.more.hidden = left === 0;
 	setText(section.more, `… and ${num(left)} more. Members that are not up come first. The table shows all members.`);
 	setAttribute(section.box, 'data-size', matching <= CARDS_MAX ? 'cards' : matching <= CHIPS_MAX || section.shown <= CARDS_MAX ? 'chips' : 'dots');
-	section.shorten = shortener(list);
+	section.shorten = shortener(list, section.kind);
 	let longest = 4;
 	const names = new Set(list.map(({ name }) => name));
 	for (const [name, tile] of section.tiles) {
@@ -138,10 +148,11 @@ function fillSection(section, list, matching) {
 }
 
 /**
- * Keys of the sections that show a member: its service if it has one, and otherwise each of its topologies.
+ * Keys of the sections that show a member: its machine in that view, or else its service, or else each of its topologies.
  * @param {Api.Member} member
  */
 export function sectionsOf(member) {
+	if (shown.view === 'machines') return [MACHINE + machineOf(member)];
 	const service = serviceOf(member);
 	if (service) return [SERVICE + service];
 	return member.topologies.length ? member.topologies.map(({ name }) => name) : [NO_TOPOLOGY];
@@ -153,32 +164,43 @@ export function renderSectionHeads() {
 
 /** @param {Section} section */
 function renderSectionHead(section) {
-	if (section.isService) {
-		const service = services.get(section.name);
-		if (!service) return;
-		showHealth(section.health, serviceState(service));
-		setText(section.what, `${num(service.up)} of ${count(service.all, 'instance')} up`);
+	const total = section.names.length;
+	if (section.kind !== 'topology') {
+		const counts = section.kind === 'service' ? services.get(section.name) : countStates(section.names);
+		if (!counts) return;
+		showHealth(section.health, serviceState(counts));
+		const matches = section.shown === total ? '' : `${num(section.shown)} shown · `;
+		setText(section.what, `${matches}${num(counts.up)} of ${count(counts.all, section.kind === 'service' ? 'instance' : 'member')} up`);
 		return;
 	}
 	if (section.name === NO_TOPOLOGY) setText(section.title, section.isSelf ? 'This node' : 'Without a topology');
 	const topology = cluster.topologies.find(({ name }) => name === section.name);
 	showHealth(section.health, topology?.health);
 	const ways = topology ? `${waysOf(topology)} · ` : '';
-	const number = section.shown === section.total ? count(section.total, 'member') : `${num(section.shown)} of ${count(section.total, 'member')}`;
+	const number = section.shown === total ? count(total, 'member') : `${num(section.shown)} of ${count(total, 'member')}`;
 	setText(section.what, ways + number);
 }
 
+/** @param {string[]} names */
+function countStates(names) {
+	const states = names.flatMap((name) => members.get(name) ?? []).map(stateOf);
+	/** @param {string} wanted */
+	const number = (wanted) => states.filter((state) => state === wanted).length;
+	return { up: number('up'), unconfirmed: number('unconfirmed'), all: states.length };
+}
+
 /**
- * Returns a function that removes the part that all names have in common.
+ * Returns a function that removes the part that all names have in common. A service's instances keep their machine.
  * @param {Api.Member[]} list
+ * @param {Section['kind']} kind
  * @returns {(name: string) => string}
  */
-function shortener(list) {
+function shortener(list, kind) {
 	const parts = list.map(({ name }) => [name.slice(0, name.indexOf('@')), name.slice(name.indexOf('@') + 1)]);
 	/** @param {number} index */
 	const isOne = (index) => parts.length > 1 && parts.every((part) => part[index] === parts[0][index]);
 	if (isOne(0)) return (name) => name.slice(name.indexOf('@') + 1);
-	if (isOne(1)) return (name) => name.slice(0, name.indexOf('@'));
+	if (isOne(1) && kind !== 'service') return (name) => name.slice(0, name.indexOf('@'));
 	return (name) => name;
 }
 
@@ -200,7 +222,7 @@ function addTile(section, member) {
  * @param {Api.Member} member
  */
 function fillTile(section, tile, member) {
-	const topology = member.topologies.find(({ name, connection }) => section.isService ? connection !== 'none' : name === section.name);
+	const topology = member.topologies.find(({ name, connection }) => section.kind !== 'topology' ? connection !== 'none' : name === section.name);
 	const connection = topology?.connection ?? 'none';
 	const [form, name, meta, why] = all(tile, ':scope > *');
 	const isCard = section.box.dataset.size === 'cards';
@@ -241,7 +263,7 @@ export function renderTiles() {
 			const tile = section?.tiles.get(name);
 			if (!section || !tile) {
 				// The member has no tile, because there are too many. If it is not up, it replaces another one.
-				if (section && stateOf(member) !== 'up') return renderMap();
+				if (!isUp(member)) return renderMap();
 				continue;
 			}
 			fillTile(section, tile, member);

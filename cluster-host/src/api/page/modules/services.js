@@ -20,7 +20,7 @@ export const services = new Map();
  */
 const serviceRows = new Map();
 
-/** @param {Service} service */
+/** @param {Omit<Service, 'name'>} counts */
 export function serviceState({ up, unconfirmed, all }) {
 	if (up + unconfirmed === all) return unconfirmed ? 'unconfirmed' : 'up';
 	return up + unconfirmed ? 'degraded' : 'down';
@@ -53,6 +53,8 @@ export function renderServices() {
 	});
 	id('services-panel').hidden = !list.length;
 	setText(id('services-count'), num(list.length));
+	id('services-more').hidden = list.length === listed.length;
+	setText(id('services-more'), `… and ${num(list.length - listed.length)} more. Those with problems come first, and the map has all.`);
 	return list.filter((service) => serviceState(service) === 'down').map(({ name }) => name);
 }
 
@@ -61,7 +63,8 @@ function fillServiceRow(service) {
 	const { name, up, all } = service;
 	const row = serviceRows.get(name) ?? addServiceRow(name);
 	setAttribute(row.mark, 'data-state', serviceState(service));
-	setText(row.instances, ` ${num(up)} of ${num(all)} up`);
+	const roles = Object.entries(cluster.served.get(name)?.roles ?? {}).map(([role, holders]) => `${role}: ${num(holders)}`);
+	setText(row.instances, ` ${num(up)} of ${num(all)} up${roles.length ? ` · ${few(roles, 4)}` : ''}`);
 	setText(row.served, servedText(cluster.served.get(name)));
 	return row;
 }

@@ -1,6 +1,6 @@
 // The headline, and the number of members in each state.
 
-import { HEALTHY, STATES, cluster, members, reasonOf, stateOf } from './cluster.js';
+import { HEALTHY, STATES, cluster, machineOf, members, stateOf } from './cluster.js';
 import { id, make, on, setAttribute, setText } from './dom.js';
 import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
@@ -9,7 +9,7 @@ import { missingCount, missingGroups } from './missing.js';
 import { count, few, num } from './text.js';
 import { clockOrMoment } from './time.js';
 
-/** Limits that keep the members on the first screen. The topologies panel has the rest. */
+/** Limits for each kind of cause, which keep the members on the first screen. The panels have the rest. */
 const CAUSES_MAX = 3, CAUSE_CHARS_MAX = 300;
 
 const chips = new Map(STATES.map((state) => {
@@ -49,7 +49,7 @@ export function renderSummary(lostServices) {
 	if (isLive()) lastLiveText = text;
 	setAttribute(id('badge'), 'data-status', status);
 	setText(id('verdict'), text);
-	setText(id('causes'), isLive() ? causes(notUp[0]) : '');
+	setText(id('causes'), isLive() ? causes(notUp.length > 0, self) : '');
 	const symbol = { waiting: '…', healthy: '✓', lost: '?' }[status] ?? '!';
 	document.title = `${symbol} ${text}`.slice(0, 120);
 	renderFacts(self);
@@ -97,8 +97,7 @@ function summaryOf(notUp, lostServices) {
 	}
 	const unwatched = [...new Set(cluster.topologies.flatMap((topology) => topology.unwatched ?? []))];
 	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
-	// Advice about the config file doesn't make a cluster unhealthy.
-	const urgent = cluster.warnings.map(({ name }) => name).filter((name) => name !== 'config');
+	const urgent = urgentWarnings().map(({ name }) => name);
 	if (urgent.length) problems.push(`${count(urgent.length, 'warning')}: ${few([...new Set(urgent)], 3)}`);
 	const unconfirmed = [...members.values()].filter((member) => stateOf(member) === 'unconfirmed').map(({ name }) => name);
 	const doubts = unconfirmed.length ? [`${num(unconfirmed.length)} of ${count(members.size, 'member')} unconfirmed: ${few(unconfirmed, 3)}`] : [];
@@ -116,18 +115,27 @@ function summaryOf(notUp, lostServices) {
 
 const unhealthyTopologies = () => cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
 
+/** Advice about the config file doesn't make a cluster unhealthy, and the members already show a hold. */
+const urgentWarnings = () => cluster.warnings.filter(({ name, result, affected }) => !affected && (name !== 'config' || result === 'fail'));
+
 /**
- * Returns a line for the most urgent member if it's down, and one for each failing topology, since they may be far below.
- * @param {Api.Member | undefined} member
+ * Returns a line for each reason why members aren't up, each failing topology and each urgent warning.
+ * @param {boolean} hasNotUp The daemon's causes arrive a moment after the events.
+ * @param {Api.Member | undefined} self
  */
-function causes(member) {
-	const reasons = unhealthyTopologies().slice(0, CAUSES_MAX).map(({ name, health, reason }) => [name, reason ?? health]);
-	if (member?.state === 'down') reasons.unshift([member.name, reasonOf(member) || member.state]);
-	const lines = reasons.map(([name, reason]) => {
-		const [cause] = reason.split('\n');
-		return `${name}: ${cause.length > CAUSE_CHARS_MAX ? `${cause.slice(0, CAUSE_CHARS_MAX)} …` : cause}`;
+function causes(hasNotUp, self) {
+	const ofMembers = cluster.causes.map(({ name, message }) => name === 'machine' && self ? `${machineOf(self)}: ${message}` : message);
+	const kinds = [
+		hasNotUp ? ofMembers : [],
+		unhealthyTopologies().map(({ name, health, reason }) => `${name}: ${reason ?? health}`),
+		urgentWarnings().map(({ message }) => message),
+	];
+	const lines = kinds.flatMap((all) => all.slice(0, CAUSES_MAX)).map((text) => {
+		const [line] = text.split('\n');
+		return line.length > CAUSE_CHARS_MAX ? `${line.slice(0, CAUSE_CHARS_MAX)} …` : line;
 	});
-	return lines.join('\n');
+	const left = kinds.flat().length - lines.length;
+	return [...lines, ...(left ? [`… and ${count(left, 'other cause')}`] : [])].join('\n');
 }
 
 /** @param {Api.Member | undefined} self */

@@ -13,6 +13,9 @@ export let token = flawOf(stored) ? '' : stored;
  * @param {string} why
  */
 export async function askForToken(why) {
+	// The daemon has refused the one that we have.
+	token = '';
+	sessionStorage.removeItem('token');
 	let entered = await showDialog(why);
 	while (flawOf(entered)) entered = await showDialog(flawOf(entered));
 	token = entered;
