@@ -3,10 +3,26 @@
 #   promtool check rules cluster-host.rules.yml
 #   promtool test rules cluster-host.test.yml
 #
-# If a target has its own label `cluster` or `service`, Prometheus renames ours to `exported_cluster` or `exported_service`.
+# If a target has a label with the name of one of ours, such as `node`, Prometheus renames ours to `exported_node`. So each
+# rule handles both names.
 groups:
   - name: cluster-host
     rules:
+      # These two have the best that any daemon sees, since one that is cut off sees too little.
+      - record: service:cluster_service_instances:max_up
+        expr: >-
+          max by (cluster, exported_cluster, service) (label_replace(
+          cluster_service_instances{job="cluster-host",state="up",exported_state=""}
+          or cluster_service_instances{job="cluster-host",exported_state="up"},
+          "service", "$1", "exported_service", "(.+)"))
+
+      - record: role:cluster_service_role_holders:max
+        expr: >-
+          max by (cluster, exported_cluster, service, role) (label_replace(label_replace(
+          cluster_service_role_holders{job="cluster-host",role=~"leader|master|primary",exported_role=""}
+          or cluster_service_role_holders{job="cluster-host",exported_role=~"leader|master|primary"},
+          "service", "$1", "exported_service", "(.+)"), "role", "$1", "exported_role", "(.+)"))
+
       - alert: ClusterHostDown
         expr: up{job="cluster-host"} == 0
         for: 2m
@@ -19,32 +35,35 @@ groups:
             connections of Erlang nodes are not affected. Check the service (systemctl status cluster-host, kubectl describe
             pod) and its log.
 
-      # Nodes that list the same other machines, such as databases, only have the second hash in common.
+      # Nodes that list the same other machines, such as databases, only have the second hash in common. While members come
+      # and go all the time, as short jobs do, no two scrapes see the same ones.
       - alert: ClusterSplit
         expr: >-
-          max by (cluster, exported_cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
-          != min by (cluster, exported_cluster, topology) (cluster_topology_members_hash{job="cluster-host"})
-          unless max by (cluster, exported_cluster, topology) (cluster_topology_listed_hash{job="cluster-host"})
-          == min by (cluster, exported_cluster, topology) (cluster_topology_listed_hash{job="cluster-host"})
+          max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_members_hash{job="cluster-host"})
+          != min by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_members_hash{job="cluster-host"})
+          unless max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_listed_hash{job="cluster-host"})
+          == min by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_listed_hash{job="cluster-host"})
+          unless min by (cluster, exported_cluster, topology, exported_topology) (
+          changes(cluster_topology_members_hash{job="cluster-host"}[5m])) > 2
         for: 3m
         labels:
           severity: critical
         annotations:
-          summary: "Nodes of cluster {{ or $labels.exported_cluster $labels.cluster }} see different members in topology {{ $labels.topology }}"
+          summary: "Nodes of cluster {{ or $labels.exported_cluster $labels.cluster }} see different members in topology {{ or $labels.exported_topology $labels.topology }}"
           description: >-
             The cluster is split, or one node lags behind. To see the groups, query count_values by (topology) ("hash",
             cluster_topology_listed_hash). Then run cluster-host members on one node of each group, and cluster-host explain
             NODE for a node that only one group has.
 
-      # A service whose instances have all left has no series, so the last hour counts too.
+      # A service whose instances have all left has no series. That's normal for a short job, but not for a service that was
+      # up for 15 minutes, which may have been a container that crashed.
       - alert: ClusterServiceDown
         expr: >-
-          max by (cluster, exported_cluster, service) (label_replace(
-          max_over_time(cluster_service_instances{job="cluster-host",state="up"}[1h]),
-          "service", "$1", "exported_service", "(.+)"))
-          unless max by (cluster, exported_cluster, service) (label_replace(
-          cluster_service_instances{job="cluster-host",state="up"},
-          "service", "$1", "exported_service", "(.+)")) > 0
+          (service:cluster_service_instances:max_up
+          unless min by (cluster, exported_cluster, service) (label_replace(
+          cluster_service_withheld{job="cluster-host"}, "service", "$1", "exported_service", "(.+)")) == 1
+          or max_over_time(count_over_time((service:cluster_service_instances:max_up > 0)[15m:30s])[1h:30s]) >= 30)
+          unless service:cluster_service_instances:max_up > 0
         for: 1m
         labels:
           severity: critical
@@ -54,13 +73,42 @@ groups:
             cluster-host members --service NAME prints the reason for each instance. If you have removed the
             service, this alert ends after an hour.
 
+      - alert: ClusterRoleVacant
+        expr: >-
+          role:cluster_service_role_holders:max == 0
+          unless on (cluster, exported_cluster, service) service:cluster_service_instances:max_up == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No instance of service {{ $labels.service }} holds the role {{ $labels.role }} in cluster {{ or $labels.exported_cluster $labels.cluster }}"
+          description: >-
+            Clients that ask for the role get no endpoint. Find out why the service hasn't failed over, or why the role's
+            check fails. cluster-host members --service NAME lists the instances.
+
+      # A sharded service always has several holders, and may have one during a failover, so this goes by the usual number.
+      - alert: ClusterRoleContested
+        expr: >-
+          role:cluster_service_role_holders:max > 1
+          and quantile_over_time(0.5, role:cluster_service_role_holders:max[6h]) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} instances of service {{ $labels.service }} hold the role {{ $labels.role }} in cluster {{ or $labels.exported_cluster $labels.cluster }}"
+          description: >-
+            The role used to have one holder, and clients may now write to each. cluster-host services NAME --tag ROLE lists
+            them. If you have added a shard, this alert ends within three hours.
+
       - alert: ClusterTopologyUnhealthy
-        expr: cluster_topology_health{job="cluster-host",health=~"degraded|denied|stopped"} == 1
+        expr: >-
+          (cluster_topology_health{job="cluster-host",health=~"degraded|denied|stopped",exported_health=""}
+          or cluster_topology_health{job="cluster-host",exported_health=~"degraded|denied|stopped"}) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Topology {{ $labels.topology }} is {{ $labels.health }} at {{ $labels.instance }}"
+          summary: "Topology {{ or $labels.exported_topology $labels.topology }} is {{ or $labels.exported_health $labels.health }} at {{ $labels.instance }}"
           description: >-
             The known members stay, but nodes that join or leave are not detected. cluster-host topologies prints the reason
             and the fix. denied: check credentials and permissions. stopped: the strategy failed too often and does not
@@ -70,18 +118,24 @@ groups:
       - alert: ClusterDiscoveryOutdated
         expr: >-
           time() - cluster_discovery_last_success_timestamp_seconds{job="cluster-host"} > 900
-          and on (instance, topology) max_over_time(cluster_topology_health{job="cluster-host",health="running"}[15m]) == 0
+          and on (instance, topology, exported_topology) (
+          max_over_time(cluster_topology_health{job="cluster-host",health="running",exported_health=""}[15m])
+          or max_over_time(cluster_topology_health{job="cluster-host",exported_health="running"}[15m])) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "Topology {{ $labels.topology }} at {{ $labels.instance }} has found no nodes for over 15 minutes"
+          summary: "Topology {{ or $labels.exported_topology $labels.topology }} at {{ $labels.instance }} has found no nodes for over 15 minutes"
           description: >-
             The topology is not healthy, and nodes that joined since then are missing. cluster-host topologies prints the
             reason and the fix. The members are updated automatically afterwards.
 
+      # A daemon of 0.3 doesn't count its held members.
       - alert: ClusterMembersDown
-        expr: cluster_members{job="cluster-host",state="down"} > 0
+        expr: >-
+          (cluster_members{job="cluster-host",state="down",exported_state=""}
+          or cluster_members{job="cluster-host",exported_state="down"})
+          - (cluster_members_held{job="cluster-host"} or 0 * cluster_members{job="cluster-host"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -93,7 +147,10 @@ groups:
             network.
 
       - alert: ClusterMembersNeverUp
-        expr: cluster_members{job="cluster-host",state="discovered"} > 0
+        expr: >-
+          (cluster_members{job="cluster-host",state="discovered",exported_state=""}
+          or cluster_members{job="cluster-host",exported_state="discovered"})
+          - (cluster_members_held{job="cluster-host"} or 0 * cluster_members{job="cluster-host"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -109,7 +166,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The strategy of topology {{ $labels.topology }} at {{ $labels.instance }} reports no nodes"
+          summary: "The strategy of topology {{ or $labels.exported_topology $labels.topology }} at {{ $labels.instance }} reports no nodes"
           description: >-
             {{ $value }} members stay for now, in case this is an error of the source. They are removed after prune.hold (five
             minutes by default). If the nodes exist, repair the source before that.
@@ -117,12 +174,12 @@ groups:
       - alert: ClusterLocalNodeDown
         expr: >-
           cluster_local_node_up{job="cluster-host"} == 0
-          unless on (instance, node) cluster_local_node_held{job="cluster-host"} == 1
+          unless on (instance, node, exported_node) cluster_local_node_held{job="cluster-host"} == 1
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "The local node {{ $labels.node }} at {{ $labels.instance }} is not up"
+          summary: "The local node {{ or $labels.exported_node $labels.node }} at {{ $labels.instance }} is not up"
           description: >-
             cluster-host works, but this node fails its health check, is drained, or is not attached because it has another
             name or cookie. cluster-host status prints the reason.
@@ -131,7 +188,7 @@ groups:
       - alert: ClusterHostNotReady
         expr: >-
           cluster_ready{job="cluster-host"} == 0
-          unless on (instance, node) cluster_local_node_held{job="cluster-host"} == 1
+          unless on (instance, node, exported_node) cluster_local_node_held{job="cluster-host"} == 1
         for: 10m
         labels:
           severity: warning
@@ -146,7 +203,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} restarts repeatedly"
+          summary: "The {{ or $labels.exported_kind $labels.kind }} {{ or $labels.exported_name $labels.name }} at {{ $labels.instance }} restarts repeatedly"
           description: >-
             It restarted {{ $value | humanize }} times in 15 minutes. The log has the reasons. After max_restarts within
             max_seconds a strategy stops. To start it again, run cluster-host reload.
@@ -157,7 +214,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} plugin files at {{ $labels.instance }} are rejected ({{ $labels.reason }})"
+          summary: "{{ $value }} plugin files at {{ $labels.instance }} are rejected ({{ or $labels.exported_reason $labels.reason }})"
           description: >-
             cluster-host plugins prints the reason and the command that fixes it. If the reason is other_owner,
             first find out where the file comes from.
@@ -208,15 +265,17 @@ groups:
 
       - alert: ClusterDatagramsRejected
         expr: >-
-          sum by (instance, result) (
-          rate(cluster_gossip_datagrams_total{job="cluster-host",result=~"unreadable|namesake|not_allowed"}[5m])
-          or rate(cluster_failure_detector_datagrams_total{job="cluster-host",result="unreadable"}[5m])
+          sum by (instance, result, exported_result) (
+          rate(cluster_gossip_datagrams_total{job="cluster-host",result=~"unreadable|namesake|not_allowed",exported_result=""}[5m])
+          or rate(cluster_gossip_datagrams_total{job="cluster-host",exported_result=~"unreadable|namesake|not_allowed"}[5m])
+          or rate(cluster_failure_detector_datagrams_total{job="cluster-host",result="unreadable",exported_result=""}[5m])
+          or rate(cluster_failure_detector_datagrams_total{job="cluster-host",exported_result="unreadable"}[5m])
           ) > 0.05
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} drops datagrams ({{ $labels.result }})"
+          summary: "{{ $labels.instance }} drops datagrams ({{ or $labels.exported_result $labels.result }})"
           description: >-
             unreadable: another daemon has another secret or cluster name, or another program sends to this port.
             namesake: two nodes have the same name. not_allowed: multicast_if excludes the sender's machine. To find
@@ -228,7 +287,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Hook {{ $labels.hook }} at {{ $labels.instance }} is {{ $value }} events behind"
+          summary: "Hook {{ or $labels.exported_hook $labels.hook }} at {{ $labels.instance }} is {{ $value }} events behind"
           description: >-
             The hook was behind for ten minutes: its command or its server is slow, or fails. cluster-host hooks prints the
             last error and the time of the next attempt. Other hooks are not affected.
@@ -249,14 +308,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Hook {{ $labels.hook }} at {{ $labels.instance }} did not deliver events"
+          summary: "Hook {{ or $labels.exported_hook $labels.hook }} at {{ $labels.instance }} did not deliver events"
           description: >-
             The hook gave up after give_up_after. cluster-host hooks prints the last error, and cluster-host events --since
             CURSOR prints the events.
 
       - alert: ClusterStateNotSaved
         expr: >-
-          cluster_state_health{job="cluster-host",health="failing"} == 1
+          (cluster_state_health{job="cluster-host",health="failing",exported_health=""}
+          or cluster_state_health{job="cluster-host",exported_health="failing"}) == 1
           or on (instance) max by (instance) (cluster_hook_save_failed{job="cluster-host"}) == 1
         for: 1m
         labels:

@@ -198,23 +198,95 @@ tests:
         exp_samples:
           - { labels: '{instance="a"}', value: 1 }
 
-  # A service that fails, one whose instances leave, and one that only an isolated daemon has lost.
+  # A service that fails, one whose instances leave, one that only an isolated daemon has lost, a job that runs for ten
+  # minutes at a time, and a held service that hasn't started.
   - interval: 1m
     input_series:
       - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="billing",state="up"}'
-        values: "4 4 0x10"
+        values: "4 4 0x100"
       - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="mail",state="up"}'
-        values: "2 2 stale"
+        values: "2x20 stale"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="job",state="up"}'
+        values: "0 1x10 stale _ 1x10 stale _ 1x10 stale"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="new",state="up"}'
+        values: "0x100"
+      - series: 'cluster_service_withheld{job="cluster-host",instance="a",cluster="shop",service="new"}'
+        values: "1x100"
       - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="web",state="up"}'
-        values: "9x12"
+        values: "9x100"
       - series: 'cluster_service_instances{job="cluster-host",instance="b",cluster="shop",service="web",state="up"}'
-        values: "9 9 0x10"
+        values: "9 9 0x100"
     promql_expr_test:
-      - expr: count by (service) (ALERTS{alertname="ClusterServiceDown",alertstate="firing"})
-        eval_time: 5m
+      - expr: count by (service) (last_over_time(ALERTS{alertname="ClusterServiceDown",alertstate="firing"}[2h]))
+        eval_time: 90m
         exp_samples:
           - { labels: '{service="billing"}', value: 1 }
           - { labels: '{service="mail"}', value: 1 }
+      - expr: count by (service) (ALERTS{alertname="ClusterServiceDown",alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{service="billing"}', value: 1 }
+
+  # Failovers with one holder and with two shards, a lasting vacancy, a split brain, and a role that may well be empty.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="calm",role="primary"}'
+        values: "1x30 0 1x30"
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="calm",role="replica"}'
+        values: "0x60"
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="shards",role="master"}'
+        values: "2x30 1 1 2x30"
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="none",role="leader"}'
+        values: "1x30 0x30"
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="two",role="db",exported_role="primary"}'
+        values: "1x30 2x30"
+    promql_expr_test:
+      - expr: count by (alertname, service, role) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="ClusterRoleVacant",service="none",role="leader"}', value: 1 }
+          - { labels: '{alertname="ClusterRoleContested",service="two",role="primary"}', value: 1 }
+
+  # Jobs come and go between any two scrapes. In the other cluster, one daemon no longer hears of them.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="a",cluster="busy",topology="lan"}'
+        values: "7 7 100+1x20"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="b",cluster="busy",topology="lan"}'
+        values: "7 7 200+1x20"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="c",cluster="split",topology="lan"}'
+        values: "7 7 100+1x20"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="d",cluster="split",topology="lan"}'
+        values: "7 7 8x20"
+    promql_expr_test:
+      - expr: count by (cluster) (last_over_time(ALERTS{alertname="ClusterSplit",alertstate="firing"}[1h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{cluster="split"}', value: 1 }
+
+  # The target has the labels `node` and `state`. One of two services that are down is held.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_local_node_up{job="cluster-host",instance="a",node="m1",exported_node="web@a"}'
+        values: "0x10"
+      - series: 'cluster_local_node_held{job="cluster-host",instance="a",node="m1",exported_node="web@a"}'
+        values: "1x10"
+      - series: 'cluster_local_node_up{job="cluster-host",instance="a",node="m1",exported_node="api@a"}'
+        values: "0x10"
+      - series: 'cluster_members{job="cluster-host",instance="a",state="on",exported_state="down"}'
+        values: "2x10"
+      - series: 'cluster_members_held{job="cluster-host",instance="a",state="on",exported_state="down"}'
+        values: "1x10"
+      - series: 'cluster_members{job="cluster-host",instance="b",state="discovered"}'
+        values: "1x20"
+      - series: 'cluster_members_held{job="cluster-host",instance="b",state="discovered"}'
+        values: "1x20"
+    promql_expr_test:
+      - expr: count by (alertname, exported_node) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ClusterLocalNodeDown",exported_node="api@a"}', value: 1 }
+          - { labels: '{alertname="ClusterMembersDown"}', value: 1 }
 
   # A watch that has had nothing to report for an hour, and then fails.
   - interval: 1m

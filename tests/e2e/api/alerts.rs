@@ -7,6 +7,7 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -30,12 +31,22 @@ const SECRET: &str = "secret = \"the secret of the tests\"";
 const WRONG_SECRET: &str = "secret = \"the secret of another cluster\"";
 const NO_MULTICAST: &str = "ip daddr 224.0.0.0/4 drop";
 
+/// The labels that the rules use. A target can have each of them too.
+const OUR_LABELS: [&str; 13] = [
+    "cluster", "health", "hook", "kind", "name", "node", "reason", "result", "role", "service", "source",
+    "state", "topology",
+];
+/// Every alert's delay.
+const DELAY: Duration = Duration::from_secs(10);
+
 /// Parts of the rules that would take too long, and their replacements.
-const SHORTCUTS: [(&str, &str); 5] = [
+const SHORTCUTS: [(&str, &str); 7] = [
     ("[5m]", "[15s]"),
     ("[10m]", "[5s]"),
     ("> 900", "> 5"),
-    ("[15m]) == 0", "[5s]) == 0"),
+    ("\"running\",exported_health=\"\"}[15m]", "\"running\",exported_health=\"\"}[5s]"),
+    ("\"running\"}[15m]", "\"running\"}[5s]"),
+    ("[15m:30s])[1h:30s]) >= 30", "[10s:1s])[3m:1s]) >= 10"),
     ("> 8000", "> 500"),
 ];
 
@@ -68,7 +79,8 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
             partition(&mut site),
             partition_of_nodes_that_list_each_other(&mut site),
             dead_application(&mut site),
-            dead_application_with_target_labels(&mut site),
+            wrong_roles(&mut site),
+            vanished_service(&mut site),
             wrong_secret_by_multicast(&mut site),
             wrong_secret_with_seeds(&mut site),
             deleted_secret(&mut site),
@@ -92,24 +104,113 @@ fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
         }
 
         // Some alerts compare with earlier samples, so Prometheus has to see the healthy daemons first.
-        let prometheus = Prometheus::with_rules(&site.scrape_config(), &rules);
-        prometheus.wait("all daemons to be ready, without any alert", |server| {
-            let are_ready = server.query("cluster_ready")? == vec![1.0; site.daemons.len()];
-            (are_ready && server.query("ALERTS")?.is_empty()).then_some(())
-        });
+        let servers =
+            [&[][..], &OUR_LABELS].map(|labels| Prometheus::with_rules(&site.scrape_config(labels), &rules));
+        for prometheus in &servers {
+            prometheus.wait("all daemons to be ready, without any alert", |server| {
+                let are_ready = server.query("cluster_ready")? == vec![1.0; site.daemons.len()];
+                (are_ready && server.query("ALERTS")?.is_empty() && has_history(server)).then_some(())
+            });
+        }
 
         for fault in &mut faults {
             (fault.inject)();
         }
-        let firing = wait_firing(&prometheus, &expected);
-
-        let false_alarms: Vec<_> = firing.iter().filter(|(_, about)| about.starts_with("healthy")).collect();
-        assert!(false_alarms.is_empty(), "alerts for a healthy cluster: {false_alarms:?}");
+        for prometheus in &servers {
+            wait_fired(prometheus, &expected);
+        }
     });
 }
 
+#[test]
+#[ignore = "make test-long"]
+fn long_no_alert_fires_for_planned_work() {
+    lab::run(2, |lab| {
+        let mut site = Site::new(lab);
+        let seed = lab.address(1);
+        let daemons = [1, 2].map(|number| {
+            write_file(&source(&format!("jobs-{number}")), "[]");
+            let config = format!(
+                "cluster = 'healthy'\n{SECRET}\nseeds = ['{seed}']\n\
+                 [services.web]\nport = 80\ncheck.exec = ['test', '!', '-e', '/run/stopped-{number}']\n\
+                 [services.db]\nport = 5432\nroles.primary.exec = ['test', '-e', '/run/primary-{number}']\n\
+                 [services.jobs]\nstrategy = 'file'\nconfig.path = '/run/jobs-{number}.json'\n"
+            );
+            site.start(&format!("healthy-{number}"), &config)
+        });
+        let wait_up =
+            |count| daemons.iter().for_each(|it| it.wait("the change", |view| view.up().len() == count));
+        fs::write("/run/primary-2", "").unwrap();
+        wait_up(6);
+        let rules = quick_rules();
+        let servers =
+            [&[][..], &OUR_LABELS].map(|labels| Prometheus::with_rules(&site.scrape_config(labels), &rules));
+        let wait_value = |query: &str, value: f64| {
+            servers
+                .iter()
+                .for_each(|it| it.wait(query, |server| (server.query(query)? == [value]).then_some(())));
+        };
+        servers.iter().for_each(|it| it.wait("some history", |server| has_history(server).then_some(())));
+
+        // A rolling deploy.
+        for (number, daemon) in (1..).zip(&daemons) {
+            let stopped = format!("/run/stopped-{number}");
+            run(daemon, "drain --instance web");
+            fs::write(&stopped, "").unwrap();
+            wait_value("service:cluster_service_instances:max_up{service='web'}", 1.0);
+            fs::remove_file(&stopped).unwrap();
+            run(daemon, "drain --instance web --cancel");
+            wait_value("service:cluster_service_instances:max_up{service='web'}", 2.0);
+        }
+
+        // A failover.
+        fs::remove_file("/run/primary-2").unwrap();
+        wait_value("role:cluster_service_role_holders:max", 0.0);
+        fs::write("/run/primary-1", "").unwrap();
+        wait_value("role:cluster_service_role_holders:max", 1.0);
+
+        // A held machine, on which one service is stopped, and another one is installed but not started.
+        run(&daemons[1], "hold --reason upgrade");
+        fs::write("/run/stopped-2", "").unwrap();
+        let config = fs::read_to_string(daemons[1].config_file()).unwrap();
+        write_file(
+            &daemons[1].config_file(),
+            &format!("{config}[services.new]\nport = 81\ncheck.tcp = true"),
+        );
+        wait_value("count(cluster_service_withheld == 1)", 2.0);
+
+        // Short jobs, for longer than any alert's delay.
+        let _application = lab.within(1, || Server::at(([0, 0, 0, 0], 9000).into(), |_| Reply::ok("")));
+        let until = now() + 2 * DELAY;
+        for name in (0..).take_while(|_| now() < until).map(|number| format!("job-{number}")) {
+            write_file(&source("jobs-1"), &json!([format!("{name}@localhost:9000")]).to_string());
+            daemons[1].wait("the job", |view| view.state(&format!("{name}@{seed}")) == Some("up"));
+        }
+        write_file(&source("jobs-1"), "[]");
+
+        let until = now() + 2 * DELAY;
+        while now() < until {
+            assert_eq!(servers.each_ref().map(Prometheus::fired), [const { Some(BTreeSet::new()) }; 2]);
+            pause();
+        }
+        wait_value(
+            "sgn(count(last_over_time(service:cluster_service_instances:max_up{service=~'job-.*'}[5m])) > 2)",
+            1.0,
+        );
+    });
+}
+
+#[test]
+fn each_summary_prefers_our_label_to_the_targets() {
+    let rules = rules_with_delay("1m");
+    // The recording rules have already resolved these two.
+    for label in OUR_LABELS.iter().filter(|label| !["service", "role"].contains(label)) {
+        assert!(!rules.contains(&format!("{{{{ $labels.{label} ")), "{label}");
+    }
+}
+
 fn quick_rules() -> String {
-    let mut rules = rules_with_delay("3s");
+    let mut rules = rules_with_delay(&format!("{}s", DELAY.as_secs()));
     for (slow, quick) in SHORTCUTS {
         assert!(rules.contains(slow), "the rules no longer contain {slow}");
         rules = rules.replace(slow, quick);
@@ -117,17 +218,25 @@ fn quick_rules() -> String {
     rules
 }
 
-/// Waits until all these alerts fire together, and returns everything that fires then.
-fn wait_firing(prometheus: &Prometheus, expected: &BTreeSet<Alert>) -> BTreeSet<Alert> {
+/// Whether Prometheus has seen the services for long enough to take them for more than short jobs.
+fn has_history(server: &Prometheus) -> bool {
+    let query = "min(count_over_time(service:cluster_service_instances:max_up[1m])) > 12";
+    server.query(query).is_some_and(|values| !values.is_empty())
+}
+
+/// Waits until each of these alerts has fired. None may have fired for a healthy cluster.
+fn wait_fired(prometheus: &Prometheus, expected: &BTreeSet<Alert>) {
     let deadline = now() + DEADLINE;
     loop {
-        let firing: BTreeSet<Alert> = prometheus.firing().into_iter().flatten().collect();
-        let missing: Vec<_> = expected.difference(&firing).collect();
+        let fired = prometheus.fired().unwrap_or_default();
+        let false_alarms: Vec<_> = fired.iter().filter(|(_, about)| about.starts_with("healthy")).collect();
+        assert!(false_alarms.is_empty(), "alerts for a healthy cluster: {false_alarms:?}");
+        let missing: Vec<_> = expected.difference(&fired).collect();
         if missing.is_empty() {
-            return firing;
+            return;
         }
 
-        assert!(now() < deadline, "these alerts don't fire: {missing:?}\nthese do: {firing:?}");
+        assert!(now() < deadline, "these alerts don't fire: {missing:?}\nthese do: {fired:?}");
         pause();
     }
 }
@@ -233,20 +342,34 @@ fn dead_application<'a>(site: &mut Site<'a>) -> Fault<'a> {
     })
 }
 
-/// Prometheus gives these daemons its own `service` and `cluster`, and another service stays up.
-fn dead_application_with_target_labels<'a>(site: &mut Site<'a>) -> Fault<'a> {
-    let config = "cluster = 'bank'\nnode = { service = 'web', port = 8080, check.http = '/health' }";
-    let web = site.start("labeled-web", config);
-    let api = site.start("labeled-api", "cluster = 'bank'\nnode.service = 'api'");
+/// One service loses its primary, and another gets a second one.
+fn wrong_roles<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let service = |name: &str, port: u16, test: &str| {
+        format!(
+            "[services.{name}-{port}]\nservice = '{name}'\nport = {port}\nroles.primary.exec = ['test', {test}]\n"
+        )
+    };
+    let services = [
+        service("db", 1, "'!', '-e', '/run/confused'"),
+        service("cache", 2, "'always'"),
+        service("cache", 3, "'-e', '/run/confused'"),
+    ];
+    let daemon = site.start("roles", &format!("cluster = 'roles'\n{SECRET}\n{}", services.concat()));
 
-    let address = SocketAddr::from(([0, 0, 0, 0], 8080));
-    let mut application =
-        Some(site.lab.within(site.machine("labeled-web"), || Server::at(address, |_| Reply::ok(""))));
+    Fault::new(&[("ClusterRoleVacant", "roles"), ("ClusterRoleContested", "roles")], move || {
+        daemon.members();
+        fs::write("/run/confused", "").unwrap();
+    })
+}
 
-    Fault::new(&[("ClusterServiceDown", "europe")], move || {
-        drop(application.take());
-        web.wait("the failed check", |view| view.up().is_empty());
-        api.wait("the other service", |view| view.up().len() == 1);
+/// A service's only instance leaves, as a container does when it crashes.
+fn vanished_service<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let config = format!("cluster = 'vanished'\n{SECRET}\nnode.service = 'api'\n");
+    let daemon = site.start("vanished", &format!("{config}[services.web]\nport = 80"));
+
+    Fault::new(&[("ClusterServiceDown", "vanished")], move || {
+        let config = fs::read_to_string(daemon.config_file()).unwrap();
+        write_file(&daemon.config_file(), config.split_once("[services").unwrap().0);
     })
 }
 
@@ -481,14 +604,12 @@ impl<'a> Site<'a> {
         }
     }
 
-    fn scrape_config(&self) -> String {
+    /// Returns a configuration in which each target has these labels of its own.
+    fn scrape_config(&self, own_labels: &[&str]) -> String {
         let target = |name: &String| {
             let address = format!("{}:{PROBE_PORT}", self.address(name));
-            let labels = if name.starts_with("labeled") {
-                json!({ "instance": name, "service": "metrics", "cluster": "europe" })
-            } else {
-                json!({ "instance": name })
-            };
+            let mut labels = Value::from_iter(own_labels.iter().map(|label| (*label, "up")));
+            labels["instance"] = json!(name);
             json!({ "targets": [address], "labels": labels })
         };
         let targets: Value = self.daemons.iter().map(target).collect();

@@ -141,11 +141,14 @@ impl Prometheus {
         serde_json::from_str(self.client.get(path).ok()?.body()).ok()
     }
 
+    fn samples(&self, expression: &str) -> Option<Vec<Value>> {
+        let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        self.get(&format!("/api/v1/query?query={encoded}"))?["data"]["result"].as_array().cloned()
+    }
+
     /// Returns the instances and values of an expression, sorted.
     fn instances(&self, expression: &str) -> Option<Vec<(String, f64)>> {
-        let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
-        let answer = self.get(&format!("/api/v1/query?query={encoded}"))?;
-        let samples = answer["data"]["result"].as_array()?;
+        let samples = self.samples(expression)?;
         let mut instances: Vec<(String, f64)> = samples
             .iter()
             .map(|sample| {
@@ -166,7 +169,7 @@ impl Prometheus {
 
     /// Returns the names and instances of all firing alerts. An alert about a whole cluster has the cluster's
     /// name in place of an instance.
-    pub(super) fn firing(&self) -> Option<Vec<(String, String)>> {
+    fn firing(&self) -> Option<Vec<(String, String)>> {
         let answer = self.get("/api/v1/alerts")?;
         let alerts = answer["data"]["alerts"].as_array()?;
         let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
@@ -176,6 +179,17 @@ impl Prometheus {
             Some((labels["alertname"].as_str()?.to_owned(), about?.to_owned()))
         };
         firing.map(summary).collect()
+    }
+
+    /// Like [`Self::firing`], but for all alerts that have fired so far.
+    pub(super) fn fired(&self) -> Option<BTreeSet<(String, String)>> {
+        let summary = |sample: &Value| {
+            let labels = &sample["metric"];
+            let about =
+                ["instance", "exported_cluster", "cluster"].iter().find_map(|key| labels[key].as_str());
+            Some((labels["alertname"].as_str()?.to_owned(), about?.to_owned()))
+        };
+        self.samples("last_over_time(ALERTS{alertstate='firing'}[1h])")?.iter().map(summary).collect()
     }
 
     #[track_caller]
