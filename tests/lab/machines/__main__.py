@@ -99,6 +99,9 @@ def install(machines, files):
         # systemd-resolved has a global server, which knows nothing about the cluster.
         machine.write("/etc/systemd/resolved.conf.d/global.conf", "[Resolve]\nDNS=10.0.0.254\n")
         machine.run("ls *.deb | grep -v ^cluster-host | xargs --no-run-if-empty dpkg --install")
+        # A provisioning script may have made the group for the applications' units.
+        if machine is machines[0]:
+            machine.run("groupadd --system cluster-host")
         # D-Bus read its rules before the package created its user.
         machine.run("systemctl restart dbus; systemctl restart systemd-resolved")
 
@@ -202,6 +205,53 @@ def read_journal(machines):
     machines[0].wait_for("test $(cluster-host members | grep -c ^job@) = 0")
 
 
+def upgrade_package(machines):
+    """An upgrade restarts the daemon, unless the policy forbids that, or the daemon would lose something"""
+    machine = machines[0]
+
+    def restarts():
+        pid = "systemctl show cluster-host --property MainPID --value"
+        before = machine.run(pid)
+        output = machine.run("dpkg --install cluster-host_*.deb; systemctl is-active cluster-host")
+        return machine.run(pid) != before, output
+
+    # Only the unit has this variable and this file. The bad file has never been good.
+    settings = "[Service]\nEnvironment=JOB_PORT=8090\nLoadCredential=token:/srv/new\n"
+    machine.write("/etc/systemd/system/cluster-host.service.d/own.conf", settings)
+    machine.write(f"{DROP_INS}/job.toml", 'port = 8090\nattributes.port = "${JOB_PORT}"\n')
+    machine.write(f"{DROP_INS}/typo.toml", "prot = 8081\n")
+    machine.run(f"""
+        cp {CONFIG} good.toml
+        printf '[api]\\ntoken_file = "/run/credentials/cluster-host.service/token"\\n' >> {CONFIG}
+        systemctl daemon-reload
+        systemctl restart cluster-host
+    """)
+    machine.wait_for("cluster-host ready --instance job")
+    is_restarted, output = restarts()
+    assert is_restarted, output
+
+    machine.run("printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d")
+    assert not restarts()[0]
+    machine.run("rm /usr/sbin/policy-rc.d")
+
+    # This is how 0.3 leaves a running service with a bad file: without saved options.
+    machine.write(f"{DROP_INS}/job.toml", "prot = 8090\n")
+    machine.run("cluster-host reload || true; rm /var/lib/cluster-host/*/services*")
+    is_restarted, output = restarts()
+    assert not is_restarted and "job.toml:1: prot" in output and "typo" not in output, output
+
+    machine.run(f"rm {DROP_INS}/{{job,typo}}.toml; cluster-host reload; sed -i '1i clutser = 1' {CONFIG}")
+    is_restarted, output = restarts()
+    assert not is_restarted and "cluster.toml:1: clutser" in output, output
+
+    machine.run(f"""
+        cp good.toml {CONFIG}
+        systemctl restart cluster-host
+        systemctl show cluster-host --property ExecReload | grep kill
+    """)
+    wait_all_up(machines)
+
+
 def use_stable_names(machines):
     """Debian's etcd and NATS form their clusters with stable names, and keep them through a reboot of all machines"""
     for machine in machines:
@@ -285,6 +335,7 @@ def main():
             reboot_each,
             hold_machine,
             read_journal,
+            upgrade_package,
             use_stable_names,
             retire_machine,
         ]:

@@ -57,7 +57,7 @@ def build_package(program: Path, plugins: Path | None, directory: Path) -> Path:
         echo /etc/cluster-host/cluster.toml > deb/DEBIAN/conffiles
 
         # This stands in for the part that cargo-deb generates.
-        start='[ -n "$2" ] || systemctl enable cluster-host; systemctl daemon-reload; systemctl restart cluster-host'
+        start='[ -n "$2" ] || systemctl enable cluster-host; systemctl daemon-reload; deb-systemd-invoke start cluster-host'
         sed "s/#DEBHELPER#/$start/" "$sources/postinst" | install /dev/stdin deb/DEBIAN/postinst
         install "$sources"/{preinst,prerm,postrm} deb/DEBIAN/
 
