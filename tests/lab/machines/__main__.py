@@ -224,7 +224,7 @@ def upgrade_package(machines):
         cp {CONFIG} good.toml
         printf '[api]\\ntoken_file = "/run/credentials/cluster-host.service/token"\\n' >> {CONFIG}
         systemctl daemon-reload
-        systemctl restart cluster-host
+        systemctl restart cluster-host || {{ journalctl --unit cluster-host --lines 10; false; }}
     """)
     machine.wait_for("cluster-host ready --instance job")
     is_restarted, output = restarts()
@@ -308,6 +308,7 @@ def main():
     parser.add_argument(
         "--packages", type=Path, required=True, help="directory with the .deb files that this machine lacks"
     )
+    parser.add_argument("steps", nargs="*", help="parts of the names of the steps; the default is all")
     options = parser.parse_args()
     enter_namespaces()
 
@@ -339,8 +340,9 @@ def main():
             use_stable_names,
             retire_machine,
         ]:
-            print(step.__doc__)
-            step(machines)
+            if not options.steps or any(part in step.__name__ for part in options.steps):
+                print(step.__doc__)
+                step(machines)
         print("test result: ok")
     except (AssertionError, TimeoutError):
         for machine in machines:

@@ -13,7 +13,7 @@ use crate::api::tests::fake_host::{
 fn full() -> FakeHost {
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;
-    this.attributes = [("service", "web")].into_iter().collect();
+    this.attributes = [("service", "web"), ("roles", "primary")].into_iter().collect();
     let mut fake = FakeHost::new(7, [this, member("n1@10.0.0.7"), bare_member("n2@h", MemberState::Up)]);
     // Counters of different strategies can have the same name. Invalid names are omitted.
     let mut office = topology();

@@ -30,7 +30,8 @@ impl Site {
             let address = format!("127.0.0.{number}");
             tool("ip", &["address", "replace", &format!("{address}/8"), "dev", "lo"], "");
             let mut lines = vec![format!(
-                "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1']\nfailure_detector.bind = '{address}'"
+                "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1']\nfailure_detector.bind = '{address}'\n\
+                 api.allow_writes = true"
             )];
             for (port, name) in (8080..).zip(SERVICES) {
                 lines.push(format!("[services.{name}]\ninterface = '{address}'\nport = {port}"));
