@@ -216,15 +216,15 @@ def upgrade_package(machines):
         return machine.run(pid) != before, output
 
     # Only the unit has this variable and this file. The bad file has never been good.
-    settings = "[Service]\nEnvironment=JOB_PORT=8090\nLoadCredential=token:/srv/new\n"
+    settings = "[Service]\nEnvironment=JOB_PORT=8090\nLoadCredential=secret:/etc/cluster-host/secret\n"
     machine.write("/etc/systemd/system/cluster-host.service.d/own.conf", settings)
     machine.write(f"{DROP_INS}/job.toml", 'port = 8090\nattributes.port = "${JOB_PORT}"\n')
     machine.write(f"{DROP_INS}/typo.toml", "prot = 8081\n")
     machine.run(f"""
         cp {CONFIG} good.toml
-        printf '[api]\\ntoken_file = "/run/credentials/cluster-host.service/token"\\n' >> {CONFIG}
+        sed -i 's,^secret = .*,secret.file = "/run/credentials/cluster-host.service/secret",' {CONFIG}
         systemctl daemon-reload
-        systemctl restart cluster-host || {{ journalctl --unit cluster-host --lines 10; false; }}
+        systemctl restart cluster-host
     """)
     machine.wait_for("cluster-host ready --instance job")
     is_restarted, output = restarts()
@@ -332,11 +332,11 @@ def main():
         for step in [
             set_up_nginx,
             set_up_resolver,
+            upgrade_package,
             rotate_secret,
             reboot_each,
             hold_machine,
             read_journal,
-            upgrade_package,
             use_stable_names,
             retire_machine,
         ]:
