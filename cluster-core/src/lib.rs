@@ -28,36 +28,14 @@
 //! - An *incarnation* is one run of a node. Its number grows with each restart.
 //! - A daemon is *isolated* when it has lost contact with all other members, so that the fault may well be its own.
 
-mod census;
 mod connections;
-mod cursor;
+mod diagnosis;
 mod discovery;
 mod endpoints;
-mod event;
-mod explanation;
-mod hold;
-mod inspection;
-mod json;
-mod local_node;
+mod local_nodes;
 mod log;
-mod member;
-mod member_map;
+mod members;
 pub mod membership;
-mod name_set;
-mod node_update;
-mod observation;
-mod obstacle;
-mod outage;
-mod port;
-mod queue;
-mod reach;
-mod service;
-mod snapshot;
-mod status;
-mod suspicion;
-mod undescribed;
-mod unknown;
-mod weight;
 
 pub use cluster_types::{
     Address, Allow, Attributes, Backoff, Changes, Completeness, DAEMON_ATTRIBUTE, FAILURE_BYTES_MAX, Flaws,
@@ -69,30 +47,30 @@ pub use cluster_types::{
 };
 
 #[doc(hidden)]
-pub use self::member::{Found, Origins, SavedDrain, SavedEvidence};
+pub use self::members::member::{Found, Origins, SavedDrain, SavedEvidence};
 pub use self::{
-    census::{Census, ServiceCounts, StateCounts, TopologyCounts},
-    cursor::{Cursor, CursorError, Epoch},
+    diagnosis::disconnect_obstacle::Obstacle,
+    diagnosis::explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
+    diagnosis::inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
+    diagnosis::suspicion::{PortState, Suspicion, Witness},
+    endpoints::port::{PORT_NAME_HELP, is_port_name, named_port, named_ports, port_attribute},
+    endpoints::query::{Endpoint, Endpoints, Preference, QueryError, ServiceQuery},
+    endpoints::reachability::Reach,
+    endpoints::unknown::{Scope, Unknown},
+    endpoints::weight::{WEIGHT_ATTRIBUTE, WEIGHT_DEFAULT, WEIGHT_HELP, parse_weight},
     endpoints::{EndpointCount, Instances, Selected, SteadyState},
-    event::{Event, EventKind},
-    explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
-    hold::HoldName,
-    inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
-    local_node::{LocalKey, LocalKind, LocalStatus, Overrides},
+    local_nodes::hold::HoldName,
+    local_nodes::status::{LocalKey, LocalKind, LocalStatus, Overrides},
+    local_nodes::update::{NodeUpdate, UpdatedNode},
+    log::cursor::{Cursor, CursorError, Epoch},
+    log::event::{Event, EventKind},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
-    member::{ConnectionState, Member, MemberState, MemberTopology, dns_label},
-    member_map::MemberMap,
+    members::census::{Census, ServiceCounts, StateCounts, TopologyCounts},
+    members::map::MemberMap,
+    members::member::{ConnectionState, Member, MemberState, MemberTopology, dns_label},
+    members::name_set::NameSet,
+    members::snapshot::Snapshot,
+    members::topology_status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     membership::Membership,
-    name_set::NameSet,
-    node_update::{NodeUpdate, UpdatedNode},
-    observation::{Liveness, Observation},
-    obstacle::Obstacle,
-    port::{PORT_NAME_HELP, is_port_name, named_port, named_ports, port_attribute},
-    reach::Reach,
-    service::{Endpoint, Endpoints, Preference, QueryError, ServiceQuery},
-    snapshot::Snapshot,
-    status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
-    suspicion::{PortState, Suspicion, Witness},
-    unknown::{Scope, Unknown},
-    weight::{WEIGHT_ATTRIBUTE, WEIGHT_DEFAULT, WEIGHT_HELP, parse_weight},
+    membership::observation::{Liveness, Observation},
 };

@@ -40,6 +40,8 @@
 //! assert!(matches!(first, Some(Delivery::Resync { revision: 3, snapshot: 7, .. })));
 //! ```
 
+pub(crate) mod cursor;
+pub(crate) mod event;
 mod segment;
 mod snapshot_change;
 mod subscription;
@@ -60,9 +62,9 @@ pub use self::{
     subscription::{Delivery, ResyncReason, Subscription},
 };
 use crate::{
-    cursor::{Cursor, Epoch},
-    event::Event,
-    snapshot::Snapshot,
+    log::cursor::{Cursor, Epoch},
+    log::event::Event,
+    members::snapshot::Snapshot,
 };
 
 /// Log of the events of a membership.

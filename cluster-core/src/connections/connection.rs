@@ -35,8 +35,8 @@ use super::{
     target::Target,
 };
 use crate::{
-    explanation::{Attempt, ConnectionDetails},
-    member::ConnectionState,
+    diagnosis::explanation::{Attempt, ConnectionDetails},
+    members::member::ConnectionState,
 };
 
 /// How long a connection must last to count as stable. One that ends sooner has *flapped*, which grows the backoff.

@@ -20,7 +20,7 @@ use super::{
         ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome, UNMANAGED_MAX,
     },
 };
-use crate::queue::Queue;
+use crate::membership::timer_queue::Queue;
 
 /// How long an operation counts toward [`ConnectorSpec::dials_max`], so that attempts to reach dead nodes don't hold up
 /// live ones. This is the connection attempt delay from Happy Eyeballs

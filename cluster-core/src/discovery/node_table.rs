@@ -9,7 +9,7 @@ use std::{
 use cluster_types::NodeName;
 
 use super::reported_node::{Absence, ReportedNode};
-use crate::queue::Queue;
+use crate::membership::timer_queue::Queue;
 
 /// A node can only be changed inside an update, after which the table reindexes it. So the indexes can't go stale.
 #[derive(Debug, Default)]

@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{
     connections::{ConnectorId, Recovery},
-    member::MemberTopology,
-    status::{MissingNode, NAMES_SHOWN_MAX},
+    members::member::MemberTopology,
+    members::topology_status::{MissingNode, NAMES_SHOWN_MAX},
 };
 
 /// Shortest interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{LogState, Shared, Start, segment::Batch};
-use crate::cursor::{Cursor, Epoch};
+use crate::log::cursor::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
 ///

@@ -4,9 +4,9 @@ use cluster_types::{NodeName, Now};
 
 use super::{Membership, evidence::Verdict, record::Record};
 use crate::{
+    diagnosis::explanation::{Explanation, ReportDetails},
     discovery::Absence,
-    explanation::{Explanation, ReportDetails},
-    observation::Liveness,
+    membership::observation::Liveness,
 };
 
 impl Membership {

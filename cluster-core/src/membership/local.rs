@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     discovery::{ReportedNode, Topology},
-    member::{Member, MemberState},
+    members::member::{Member, MemberState},
 };
 
 impl Membership {

@@ -10,9 +10,9 @@ use cluster_types::{DAEMON_ATTRIBUTE, Node, NodeName, Now, Reason, ReasonCode};
 
 use super::{Membership, cause::Cause};
 use crate::{
-    local_node::{LocalKey, LocalKind, LocalStatus, Overrides},
-    member::{Member, MemberState},
-    observation::Observation,
+    local_nodes::status::{LocalKey, LocalKind, LocalStatus, Overrides},
+    members::member::{Member, MemberState},
+    membership::observation::Observation,
 };
 
 /// One of the nodes that the daemon runs.

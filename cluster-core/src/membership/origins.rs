@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_types::{Node, TopologyName};
 
-use crate::member::{Member, Origins};
+use crate::members::member::{Member, Origins};
 
 /// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
 /// everything has the same origin, and no list reports a failing check.

@@ -11,10 +11,10 @@ use tracing::debug;
 
 use super::decision::Contact;
 use crate::{
-    member::{Member, MemberState},
-    name_set::NameSet,
-    outage::{Outage, OutageKind},
-    reach::Reach,
+    endpoints::outage::{Outage, OutageKind},
+    endpoints::reachability::Reach,
+    members::member::{Member, MemberState},
+    members::name_set::NameSet,
 };
 
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use cluster_types::host_and_port;
 
-use crate::member::{Member, SavedEvidence};
+use crate::members::member::{Member, SavedEvidence};
 
 /// How many sources are remembered for a member, which is as many addresses as a daemon can announce.
 const HEARD_MAX: usize = 16;

@@ -15,8 +15,8 @@ use super::{damping::Damping, evidence::Verdict, paths::Paths};
 use crate::{
     connections::ConnectionVerdict,
     discovery::{LiveIncarnation, ReportedNode},
-    member::Member,
-    observation::{Liveness, Observation},
+    members::member::Member,
+    membership::observation::{Liveness, Observation},
 };
 
 /// How long after a restart a member's saved incarnation takes precedence over an earlier one.

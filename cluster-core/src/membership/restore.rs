@@ -8,7 +8,7 @@ use cluster_types::{Now, Reason, ReasonCode, TopologyName};
 use super::{Membership, cause::Cause, origins, record::Record};
 use crate::{
     connections::SavedConnection,
-    member::{ConnectionState, Member, MemberTopology},
+    members::member::{ConnectionState, Member, MemberTopology},
 };
 
 /// What one topology's entry in a saved member implies, but has no field for.

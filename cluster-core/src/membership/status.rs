@@ -8,8 +8,8 @@ use super::Membership;
 use crate::{
     connections::{Connector, UNMANAGED_MAX},
     discovery::Topology,
-    event::{Event, EventKind},
-    status::{NAMES_SHOWN_MAX, TopologyStatus},
+    log::event::{Event, EventKind},
+    members::topology_status::{NAMES_SHOWN_MAX, TopologyStatus},
 };
 
 impl Membership {

@@ -3,7 +3,7 @@
 use expect_test::expect;
 
 use super::{check, script::name, world::World};
-use crate::member::MemberState;
+use crate::members::member::MemberState;
 
 /// The node is not a member, the connector gets no second disconnect request, and `explain` has the reason.
 /// The connection can end later, or the node can be reported again.

@@ -7,8 +7,8 @@ use super::{
     script::{self, name, node, nodes, short},
 };
 use crate::{
-    observation::{Liveness, Observation},
-    status::TopologyStatus,
+    members::topology_status::TopologyStatus,
+    membership::observation::{Liveness, Observation},
 };
 
 /// Returns a scenario that has learned these nodes from a seed.

@@ -8,7 +8,7 @@ use super::{
     scenario::{Connect, Scenario},
     script::name,
 };
-use crate::event::EventKind;
+use crate::log::event::EventKind;
 
 #[test]
 fn the_local_node_is_neither_connected_nor_removed() {

@@ -7,8 +7,8 @@ use super::scenario::{
     Scenario,
 };
 use crate::{
-    event::EventKind,
-    observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
+    log::event::EventKind,
+    membership::observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
 };
 
 /// Returns clusters whose members `a` and `b` come from a list, from gossip and from seeds.

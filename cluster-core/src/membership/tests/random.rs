@@ -23,7 +23,7 @@ use super::{
 use crate::{
     connections::Reachability,
     discovery::Absence,
-    member::{Member, MemberState},
+    members::member::{Member, MemberState},
 };
 
 const TOPOLOGIES: [&str; 5] = ["n", "t", "u", "v", "p"];

@@ -3,7 +3,7 @@
 use expect_test::expect;
 
 use super::{super::Dials, check, world::World};
-use crate::event::EventKind;
+use crate::log::event::EventKind;
 
 /// The waits grow up to the maximum. `connect_failed` is sent for the first failure, and for each new reason.
 #[test]

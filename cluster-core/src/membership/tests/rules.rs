@@ -9,8 +9,8 @@ use super::{
 use crate::{
     connections::Reachability,
     discovery::Absence,
-    event::{Event, EventKind},
-    member::{Member, MemberState},
+    log::event::{Event, EventKind},
+    members::member::{Member, MemberState},
 };
 
 /// Checks the leave rule: a node that leaves is removed immediately. The return rule: a reported node is always

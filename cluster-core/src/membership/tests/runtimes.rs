@@ -6,7 +6,7 @@ use super::{
     scenario::{Connect, Scenario},
     script::short,
 };
-use crate::observation::Liveness;
+use crate::membership::observation::Liveness;
 
 /// Returns a daemon with this connector, which has learned some nodes from a seed. Only `beam` accepts connections.
 fn joined(connect: Connect, nodes: &str) -> Scenario {

@@ -20,9 +20,9 @@ use super::{
 };
 use crate::{
     discovery::{SeedEvent, SeedStatus},
-    event::{Event, EventKind},
-    member::MemberState,
-    observation::{Liveness, Observation},
+    log::event::{Event, EventKind},
+    members::member::MemberState,
+    membership::observation::{Liveness, Observation},
 };
 
 pub(super) const CONNECTOR: ConnectorId = ConnectorId(1);

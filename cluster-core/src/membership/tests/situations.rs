@@ -12,9 +12,9 @@ use super::scenario::{
 use super::script::{self, name, node, nodes};
 use crate::{
     connections::ConnectorInput,
-    event::EventKind,
+    log::event::EventKind,
     membership::TestedHosts,
-    observation::{
+    membership::observation::{
         Liveness::{Frozen, Stopped, Unanswered, Unreachable},
         Observation,
     },

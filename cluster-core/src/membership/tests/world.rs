@@ -20,11 +20,11 @@ use super::{
     script::{self, ERL, Op, TCP, name, node, nodes, short},
 };
 use crate::{
-    event::{Event, EventKind},
-    explanation::{ConnectionDetails, ReportDetails},
-    member::Member,
-    snapshot::Snapshot,
-    status::TopologyStatus,
+    diagnosis::explanation::{ConnectionDetails, ReportDetails},
+    log::event::{Event, EventKind},
+    members::member::Member,
+    members::snapshot::Snapshot,
+    members::topology_status::TopologyStatus,
 };
 
 /// Maximum number of members of a topology in a script.

@@ -8,7 +8,8 @@ use std::time::Instant;
 use cluster_types::{NodeName, TopologyName};
 
 use crate::{
-    member::Member, outage::OutageKind, reach::LOSS_SPREAD_MAX, snapshot::Snapshot, undescribed::Group,
+    endpoints::never_answered::Group, endpoints::outage::OutageKind,
+    endpoints::reachability::LOSS_SPREAD_MAX, members::member::Member, members::snapshot::Snapshot,
 };
 
 /// Why members may be up although the daemon doesn't show them.

@@ -5,7 +5,7 @@ use std::fmt;
 use cluster_types::{NodeName, names};
 use serde::{Deserialize, Serialize};
 
-use crate::observation::Liveness;
+use crate::membership::observation::Liveness;
 
 /// How a suspicion unfolded. As in SWIM, a suspect is a member that hasn't answered, and is probed through other
 /// daemons.

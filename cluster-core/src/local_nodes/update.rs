@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
-use crate::member::Member;
+use crate::members::member::Member;
 
 /// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
 ///

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 use cluster_types::{NodeName, TopologyName};
 use imbl::OrdMap;
 
-use crate::{member::Member, name_set::NameSet, outage::Outage, undescribed::Undescribed};
+use crate::{
+    endpoints::never_answered::Undescribed, endpoints::outage::Outage, members::member::Member,
+    members::name_set::NameSet,
+};
 
 /// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
-use crate::port::is_port_name;
+use crate::endpoints::port::is_port_name;
 
 /// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`.
 ///

@@ -3,8 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use crate::{
-    hold::HoldName,
-    member::{Found, SavedDrain},
+    local_nodes::hold::HoldName,
+    members::member::{Found, SavedDrain},
 };
 
 /// Tells a daemon's local nodes apart.

@@ -3,7 +3,7 @@
 use cluster_types::{Reason, ReasonCode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::cursor::{Cursor, Epoch};
+use crate::log::cursor::{Cursor, Epoch};
 
 /// Serde format of an optional [`Reason`]: the keys `reason`, `reason_code` and `help`. Fields use it with
 /// `flatten`.

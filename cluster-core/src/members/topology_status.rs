@@ -14,7 +14,7 @@ pub struct TopologyStatus {
     /// Health of the topology.
     pub health: Health,
     /// Why it is not [`Health::Running`].
-    #[serde(flatten, with = "crate::json::ReasonFields")]
+    #[serde(flatten, with = "crate::members::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Time of the last change of the health.
     #[serde(with = "crate::Rfc3339")]

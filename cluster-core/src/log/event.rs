@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::SystemTime};
 
 use cluster_types::{NodeName, Reason, TopologyName, names};
 
-use crate::{member::Member, status::TopologyStatus};
+use crate::{members::member::Member, members::topology_status::TopologyStatus};
 
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
 /// [`Snapshot::apply`](crate::Snapshot::apply) needs nothing else.
@@ -31,10 +31,10 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<Arc<TopologyStatus>>,
     /// Reason for the change.
-    #[serde(flatten, with = "crate::json::ReasonFields")]
+    #[serde(flatten, with = "crate::members::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Whether the daemon is [isolated](crate::Snapshot::is_isolated) after the change; absent if it is not.
-    #[serde(rename = "isolated", default, skip_serializing_if = "crate::json::is_default")]
+    #[serde(rename = "isolated", default, skip_serializing_if = "crate::members::json::is_default")]
     pub is_isolated: bool,
     /// Time of the change.
     #[serde(with = "crate::Rfc3339")]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_types::{NodeName, SERVICE_ATTRIBUTE, TopologyName};
 use imbl::OrdMap;
 
-use crate::{member::Member, name_set::NameSet, outage::OutageKind};
+use crate::{endpoints::outage::OutageKind, members::member::Member, members::name_set::NameSet};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Undescribed {

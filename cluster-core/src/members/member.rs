@@ -15,7 +15,7 @@ use cluster_types::{
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
-use crate::observation::Liveness;
+use crate::membership::observation::Liveness;
 
 /// A node that the cluster tracks. It never changes: each change creates a new value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
@@ -43,7 +43,7 @@ pub struct Member {
     #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Why the member is not up.
-    #[serde(flatten, with = "crate::json::ReasonFields")]
+    #[serde(flatten, with = "crate::members::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Whether the member is up, or its daemon answers although its application isn't up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,7 +52,7 @@ pub struct Member {
     pub(crate) answers: Option<bool>,
     /// What the daemon needs to carry on after a restart. This is not part of the API, and may change in any release.
     #[doc(hidden)]
-    #[serde(default, skip_serializing_if = "crate::json::is_default")]
+    #[serde(default, skip_serializing_if = "crate::members::json::is_default")]
     #[cfg_attr(feature = "schemars", schemars(skip))]
     #[builder(default)]
     pub evidence: SavedEvidence,
@@ -66,25 +66,25 @@ pub struct Member {
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct SavedEvidence {
     /// Whether this incarnation of the node has answered the failure detector.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub answered: bool,
     /// Result of the failure detector, while it keeps the member from being up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub liveness: Option<Liveness>,
     /// Readiness in the newest description of the node by itself.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub readiness: Readiness,
     /// Why the node fails its check, in that description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Arc<str>>,
     /// Whether a member that is `leaving` has never been up.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub never_up: bool,
     /// Whether only earlier incarnations have been up. It's only set for a member of a topology with an Erlang connector.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub restarted_since_up: bool,
     /// Whether the sources of the local node don't list it as ready.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub unlisted: bool,
     /// The name by which an operator selects the node, if it's one of the daemon's own services.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,32 +93,32 @@ pub struct SavedEvidence {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<Arc<Found>>,
     /// Keys of the attributes of the local node that were set or removed at run time.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub runtime_attributes: Arc<[String]>,
     /// What the daemon needs to notice a restart of the draining local application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<Arc<SavedDrain>>,
     /// Whether the local node has a hold of its own. If not, its `maintenance` attribute is about the machine's.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub held: bool,
     /// That hold's name, so that it can follow the node to another port. Releases before 0.4 didn't save it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_name: Option<Arc<str>>,
     /// Whether the daemon stores that hold elsewhere. If not, this is its only record, as it is in release 0.1.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub hold_is_stored: bool,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub unreachable_hosts: Arc<[IpAddr]>,
     /// The first of the member's IP addresses that the failure detector has heard it at, unless that's its first one anyway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preferred_host: Option<IpAddr>,
     /// Whether every report of the member is a heartbeat, rather than an entry in a list.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub heartbeats_only: bool,
     /// Whether the daemon's Erlang connector leaves the node out, because it takes no Erlang connections. Unlike the
     /// other keys, this one is stable on `run --stdio`, where the Elixir package reads it.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
+    #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub foreign: bool,
     /// Present if the addresses and attributes have several origins, or a list reports a failing check.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -177,17 +177,17 @@ pub struct MemberTopology {
     #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Why the connection is not up, or why the member is missing.
-    #[serde(flatten, with = "crate::json::ReasonFields")]
+    #[serde(flatten, with = "crate::members::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Time when the topology removes the member, unless its strategy reports it again.
     #[serde(with = "crate::Rfc3339Option")]
     pub removed_at: Option<SystemTime>,
     /// Readiness according to the source, as far as it affects the state. It is absent if it is `ready`.
-    #[serde(default, skip_serializing_if = "crate::json::is_default")]
+    #[serde(default, skip_serializing_if = "crate::members::json::is_default")]
     pub readiness: Readiness,
     /// Whether heartbeats are missing, and neither an answer nor a connection replaces them. It is absent if
     /// it is false.
-    #[serde(default, skip_serializing_if = "crate::json::is_default")]
+    #[serde(default, skip_serializing_if = "crate::members::json::is_default")]
     pub silent: bool,
 }
 

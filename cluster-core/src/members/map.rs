@@ -13,8 +13,8 @@ use cluster_types::{
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 
 use crate::{
-    census::{Census, Step},
-    member::{Member, MemberState, dns_label},
+    members::census::{Census, Step},
+    members::member::{Member, MemberState, dns_label},
 };
 
 /// The attributes by whose items the index finds members.

@@ -8,13 +8,13 @@ use std::{
 use cluster_types::{NodeName, SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::{
-    event::{Event, EventKind},
-    local_node::LocalStatus,
-    member::{Member, MemberState},
-    member_map::MemberMap,
-    name_set::NameSet,
-    reach::Reach,
-    status::TopologyStatus,
+    endpoints::reachability::Reach,
+    local_nodes::status::LocalStatus,
+    log::event::{Event, EventKind},
+    members::map::MemberMap,
+    members::member::{Member, MemberState},
+    members::name_set::NameSet,
+    members::topology_status::TopologyStatus,
 };
 
 /// Members and topologies at one revision.

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
 use crate::{
-    member::{ConnectionState, Member},
-    observation::Liveness,
-    obstacle::Obstacle,
-    status::MissingNode,
-    suspicion::Suspicion,
+    diagnosis::disconnect_obstacle::Obstacle,
+    diagnosis::suspicion::Suspicion,
+    members::member::{ConnectionState, Member},
+    members::topology_status::MissingNode,
+    membership::observation::Liveness,
 };
 
 /// Everything that the membership knows about a node. Returned by
@@ -111,6 +111,6 @@ pub struct Attempt {
     #[serde(with = "crate::Rfc3339")]
     pub at: SystemTime,
     /// Why the attempt failed. It is absent after a success.
-    #[serde(flatten, with = "crate::json::ReasonFields")]
+    #[serde(flatten, with = "crate::members::json::ReasonFields")]
     pub failure: Option<Reason>,
 }

@@ -9,7 +9,7 @@ use std::{
 use cluster_types::{INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TopologyName};
 use imbl::OrdMap;
 
-use crate::member::{Member, MemberState};
+use crate::members::member::{Member, MemberState};
 
 /// How many members there are: in all, in each topology and in each service.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
