@@ -44,7 +44,7 @@ else
 test::
 	$(CARGO) test --locked --no-fail-fast --test strategies --package cluster-host
 	$(CARGO) test --locked --no-fail-fast --lib --test portable \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-engine cluster-loader cluster-types libcluster strategy-gossip portable-node)
+	    $(addprefix --package ,cluster-core cluster-client cluster-detector libcluster-engine cluster-loader cluster-types libcluster strategy-gossip portable-node)
 test:: demo
 endif
 

@@ -87,19 +87,22 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
 
     assert_eq!(importers(&daemon, "api::page"), ["server"]);
     assert_eq!(importers(&imports("crates/cluster-detector"), "guard"), ["fuzz", "protocol"]);
-    assert_eq!(importers(&imports("crates/cluster-engine"), "controller::failure_detector::guard"), ["mod"]);
+    assert_eq!(
+        importers(&imports("crates/libcluster-engine"), "controller::failure_detector::guard"),
+        ["mod"]
+    );
 }
 
 /// The simulation can only run the controller as long as that leaves clocks, sockets and tasks to its caller.
 #[test]
 fn the_controller_does_no_io() {
-    let engine = imports("crates/cluster-engine");
+    let engine = imports("crates/libcluster-engine");
     for module in ["driver", "clock", "platform", "writer", "runtime_thread"] {
         let importers = importers(&engine, module);
         assert!(!importers.iter().any(|it| it == "controller"), "the controller imports {module}");
     }
 
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cluster-engine/src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/libcluster-engine/src");
     let mut paths = vec![source.join("controller.rs"), source.join("controller")];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
