@@ -49,13 +49,13 @@ pub use cluster_types::{
 #[doc(hidden)]
 pub use self::members::member::{Found, Origins, SavedDrain, SavedEvidence};
 pub use self::{
-    diagnosis::disconnect_obstacle::Obstacle,
+    diagnosis::disconnect_obstacle::DisconnectObstacle,
     diagnosis::explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     diagnosis::inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
     diagnosis::suspicion::{PortState, Suspicion, Witness},
     endpoints::port::{PORT_NAME_HELP, is_port_name, named_port, named_ports, port_attribute},
     endpoints::query::{Endpoint, Endpoints, Preference, QueryError, ServiceQuery},
-    endpoints::reachability::Reach,
+    endpoints::reachability::Reachability,
     endpoints::unknown::{Scope, Unknown},
     endpoints::weight::{WEIGHT_ATTRIBUTE, WEIGHT_DEFAULT, WEIGHT_HELP, parse_weight},
     endpoints::{EndpointCount, Instances, Selected, SteadyState},

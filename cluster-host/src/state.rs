@@ -44,7 +44,7 @@ pub(crate) use self::{
     hold_files::{HoldDirectories, HoldFiles, NO_REASON, REASON_BYTES_MAX},
     lineage::Lineage,
     load::{JournalContent, RestoredState},
-    migration::FormerHolds,
+    migration::LegacyHolds,
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

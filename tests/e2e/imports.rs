@@ -86,9 +86,9 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
     }
 
     assert_eq!(importers(&daemon, "api::page"), ["server"]);
-    assert_eq!(importers(&imports("crates/cluster-detector"), "guard"), ["fuzz", "protocol"]);
+    assert_eq!(importers(&imports("crates/cluster-detector"), "disconnect_vote"), ["fuzz", "protocol"]);
     assert_eq!(
-        importers(&imports("crates/libcluster-engine"), "controller::failure_detector::guard"),
+        importers(&imports("crates/libcluster-engine"), "controller::failure_detector::disconnect_vote"),
         ["mod"]
     );
 }

@@ -8,9 +8,9 @@ use cluster_types::NodeName;
 /// Connected Erlang node that cannot agree to close a connection. While there is one, only Erlang's tick ends the
 /// connection to a dead machine.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename = "Obstacle"))]
 #[non_exhaustive]
-pub struct Obstacle {
+pub struct DisconnectObstacle {
     /// Name of the node, which need not be a member.
     pub node: NodeName,
     /// Stable code of the cause: `option_missing`, `unanswered`, `stopped`, `frozen` or `unreachable`.
@@ -21,7 +21,7 @@ pub struct Obstacle {
     pub help: String,
 }
 
-impl Obstacle {
+impl DisconnectObstacle {
     /// Creates an obstacle.
     #[must_use]
     pub fn new(node: NodeName, reason_code: &str, reason: &str, help: &str) -> Self {

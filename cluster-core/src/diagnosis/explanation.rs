@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
 use crate::{
-    diagnosis::disconnect_obstacle::Obstacle,
+    diagnosis::disconnect_obstacle::DisconnectObstacle,
     diagnosis::suspicion::Suspicion,
     members::member::{ConnectionState, Member},
     members::topology_status::MissingNode,
@@ -45,7 +45,7 @@ pub struct Explanation {
     pub disconnect: Option<String>,
     /// Connected nodes that keep `disconnect_after` from taking effect; empty if it is in effect. Null for each node
     /// except the local one, and without that option.
-    pub disconnect_obstacles: Option<Vec<Obstacle>>,
+    pub disconnect_obstacles: Option<Vec<DisconnectObstacle>>,
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
     #[serde(with = "crate::Rfc3339Option")]
     pub damped_until: Option<SystemTime>,

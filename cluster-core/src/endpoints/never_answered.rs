@@ -11,7 +11,7 @@ use imbl::OrdMap;
 use crate::{endpoints::outage::OutageKind, members::member::Member, members::name_set::NameSet};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Undescribed {
+pub(crate) struct NeverAnswered {
     /// No group is empty.
     groups: OrdMap<Arc<Group>, NameSet>,
     members: OrdMap<NodeName, Arc<Group>>,
@@ -26,7 +26,7 @@ pub(crate) struct Group {
     pub(crate) topologies: Vec<TopologyName>,
 }
 
-impl Undescribed {
+impl NeverAnswered {
     pub(crate) fn contains(&self, name: &NodeName) -> bool {
         self.members.contains_key(name)
     }

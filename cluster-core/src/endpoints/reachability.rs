@@ -10,7 +10,7 @@ use cluster_types::{NodeName, TopologyName};
 use imbl::OrdMap;
 
 use crate::{
-    endpoints::never_answered::Undescribed, endpoints::outage::Outage, members::member::Member,
+    endpoints::never_answered::NeverAnswered, endpoints::outage::Outage, members::member::Member,
     members::name_set::NameSet,
 };
 
@@ -26,12 +26,12 @@ pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
 /// All of its times are monotonic, so setting the clock changes no endpoint. Events don't contain it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
-pub struct Reach {
+pub struct Reachability {
     /// Members that would serve if the daemon had contact with them. A member that drains, has left, or fails its check
     /// is not among them.
     pub(crate) outages: OrdMap<NodeName, Outage>,
     /// Those of them that have never answered, and so haven't told us their attributes.
-    pub(crate) undescribed: Undescribed,
+    pub(crate) never_answered: NeverAnswered,
     /// Members whose roles don't count until they answer, because another member has claimed one of them, or because
     /// their daemon is gone.
     pub(crate) contested: NameSet,
@@ -63,7 +63,7 @@ pub struct Reach {
     pub(crate) connected_at: Option<Instant>,
 }
 
-impl Reach {
+impl Reachability {
     pub(crate) fn outage(&self, member: &Member) -> Option<Outage> {
         self.outages.get(&member.name).copied()
     }

@@ -27,7 +27,7 @@ pub enum Unknown {
     Isolated,
     /// A listed node has never answered, and may be the only one that matches.
     #[error("{0} has never answered, so its attributes are unknown")]
-    Undescribed(NodeName),
+    NeverAnswered(NodeName),
     /// The local node has left or crashed, so it no longer follows the cluster.
     #[error("this node has stopped")]
     Stopped,
@@ -78,7 +78,7 @@ impl Scope<'_> {
 
         // A node that has never answered hasn't told us its attributes, so it could still turn out to match.
         let is_relevant = |group: &Group| may_join(group) && group.topologies.iter().any(self.is_source);
-        let groups = Vec::from_iter(reach.undescribed.groups().filter(|(group, _)| is_relevant(group)));
+        let groups = Vec::from_iter(reach.never_answered.groups().filter(|(group, _)| is_relevant(group)));
         let matching = |names| snapshot.named(names).filter(|member| (self.may_match)(member));
 
         // With lasting contact to other machines, only these two kinds of outage can leave a doubt.
@@ -86,8 +86,8 @@ impl Scope<'_> {
         let doubtful = groups.iter().filter(|(group, _)| {
             !has_lasting_contact || matches!(group.outage, OutageKind::Awaited | OutageKind::Silent)
         });
-        let undescribed = doubtful.flat_map(|(_, names)| matching(*names));
-        for outage in self.members.iter().copied().chain(undescribed).filter_map(|it| reach.outage(it)) {
+        let never_answered = doubtful.flat_map(|(_, names)| matching(*names));
+        for outage in self.members.iter().copied().chain(never_answered).filter_map(|it| reach.outage(it)) {
             // It answers, so we know all about it.
             if outage.kind == OutageKind::Recovering {
                 continue;
@@ -114,6 +114,6 @@ impl Scope<'_> {
             return None;
         }
         let firsts = groups.iter().filter_map(|(_, names)| matching(*names).next());
-        firsts.map(|member| &member.name).min().cloned().map(Unknown::Undescribed)
+        firsts.map(|member| &member.name).min().cloned().map(Unknown::NeverAnswered)
     }
 }

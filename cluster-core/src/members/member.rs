@@ -118,8 +118,8 @@ pub struct SavedEvidence {
     pub heartbeats_only: bool,
     /// Whether the daemon's Erlang connector leaves the node out, because it takes no Erlang connections. Unlike the
     /// other keys, this one is stable on `run --stdio`, where the Elixir package reads it.
-    #[serde(skip_serializing_if = "crate::members::json::is_default")]
-    pub foreign: bool,
+    #[serde(rename = "foreign", skip_serializing_if = "crate::members::json::is_default")]
+    pub takes_no_erlang: bool,
     /// Present if the addresses and attributes have several origins, or a list reports a failing check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,

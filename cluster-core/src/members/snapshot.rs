@@ -8,7 +8,7 @@ use std::{
 use cluster_types::{NodeName, SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::{
-    endpoints::reachability::Reach,
+    endpoints::reachability::Reachability,
     local_nodes::status::LocalStatus,
     log::event::{Event, EventKind},
     members::map::MemberMap,
@@ -43,7 +43,7 @@ pub struct Snapshot {
     /// machine only count while none on another machine is lost.
     pub is_isolated: bool,
     /// What [`Selected`](crate::Selected) needs beyond the members. A change of it causes no event.
-    pub reach: Arc<Reach>,
+    pub reach: Arc<Reachability>,
 }
 
 impl Snapshot {

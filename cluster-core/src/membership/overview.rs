@@ -12,7 +12,7 @@ use tracing::debug;
 use super::decision::Contact;
 use crate::{
     endpoints::outage::{Outage, OutageKind},
-    endpoints::reachability::Reach,
+    endpoints::reachability::Reachability,
     members::member::{Member, MemberState},
     members::name_set::NameSet,
 };
@@ -27,7 +27,7 @@ pub(super) struct Overview {
     pub(super) needing_heartbeats: NameSet,
     /// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
     pub(super) is_isolated: bool,
-    pub(super) reach: Reach,
+    pub(super) reach: Reachability,
     /// Members on other machines.
     remote: Contacts,
     /// Members on this machine.

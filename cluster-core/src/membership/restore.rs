@@ -87,7 +87,7 @@ impl Membership {
         if let Some(failure) = &saved.failure {
             description = description.with_failure(failure);
         }
-        if saved.foreign {
+        if saved.takes_no_erlang {
             description = description.with_erlang(false);
         }
         let record = Record::restore(member, description.with_readiness(saved.readiness), is_unanswered, now);

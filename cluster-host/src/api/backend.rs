@@ -94,7 +94,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
     /// Returns the daemon's `--instance`, if its configuration reveals that.
-    fn instance(&self) -> Option<String> {
+    fn daemon_name(&self) -> Option<String> {
         None
     }
 

@@ -79,7 +79,7 @@ async fn ready(State(probes): State<Probes>, uri: Uri) -> Result<Response, Probl
         Some((_, instance)) => {
             let (_, snapshot) = backend.log().snapshot();
             backend.service_ready(
-                &local_nodes::select(&snapshot, &instance, backend.instance().as_deref())?.member.name,
+                &local_nodes::select(&snapshot, &instance, backend.daemon_name().as_deref())?.member.name,
             )
         }
         None => backend.ready(),

@@ -267,7 +267,7 @@ impl InstanceQuery {
         snapshot: &'a Snapshot,
     ) -> Result<Option<local_nodes::Local<'a>>, Problem> {
         let Some(name) = &self.instance else { return Ok(local_nodes::anchor(snapshot)) };
-        Ok(Some(local_nodes::select(snapshot, name, backend.instance().as_deref())?))
+        Ok(Some(local_nodes::select(snapshot, name, backend.daemon_name().as_deref())?))
     }
 }
 

@@ -12,8 +12,8 @@ use std::{
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Member, MemberState, NodeName, Obstacle, Reason, ReasonCode, SERVICE_ATTRIBUTE, Selected,
-    Snapshot, TopologyName, WEIGHT_ATTRIBUTE, WEIGHT_HELP, parse_weight,
+    DisconnectObstacle, Health, Member, MemberState, NodeName, Reason, ReasonCode, SERVICE_ATTRIBUTE,
+    Selected, Snapshot, TopologyName, WEIGHT_ATTRIBUTE, WEIGHT_HELP, parse_weight,
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
@@ -170,7 +170,7 @@ impl Checks {
             self.add_cause(warning, not_up);
         }
 
-        let daemon = backend.instance();
+        let daemon = backend.daemon_name();
         for node in local_nodes::all(snapshot) {
             let own = holds::current(None, Some(node));
             let mut checks = holds::warnings(&own, Some(node.member), node.selector(daemon.as_deref()));
@@ -191,13 +191,13 @@ impl Checks {
         }
     }
 
-    fn add_disconnect(&mut self, obstacles: &[Obstacle]) {
+    fn add_disconnect(&mut self, obstacles: &[DisconnectObstacle]) {
         const NAME: &str = "disconnect_after";
 
         if obstacles.is_empty() {
             self.add(Check::pass(NAME, "it is in effect"));
         }
-        for Obstacle { node, reason, help, .. } in obstacles {
+        for DisconnectObstacle { node, reason, help, .. } in obstacles {
             self.add(Check::fail(NAME, format!("{node} prevents it: {reason}"), help));
         }
     }

@@ -14,8 +14,8 @@ use anyhow::anyhow;
 use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
-    Attempt, ConnectionDetails, ConnectionState, Event, Explanation, Health, Member, MemberState, NodeName,
-    Obstacle, Reason, ReportDetails, Suspicion, TopologyName, host_and_port,
+    Attempt, ConnectionDetails, ConnectionState, DisconnectObstacle, Event, Explanation, Health, Member,
+    MemberState, NodeName, Reason, ReportDetails, Suspicion, TopologyName, host_and_port,
 };
 use libcluster_engine::{ISOLATED_HELP, ONLY_TCP, UNSUPPORTED_HELP};
 
@@ -281,7 +281,7 @@ pub(super) fn print(
     print_failure_detector(out, known, now)?;
     if let Some(obstacles) = &known.disconnect_obstacles {
         writeln!(out, "\ndisconnect_after\n  {}in effect", if obstacles.is_empty() { "" } else { "not " })?;
-        for Obstacle { node, reason, help, .. } in obstacles {
+        for DisconnectObstacle { node, reason, help, .. } in obstacles {
             writeln!(out, "    {}", plain(&format!("{node}: {reason}; {help}")))?;
         }
     }

@@ -17,7 +17,7 @@ use super::{
     CLUSTER_DEFAULT,
     node::DAEMON_SERVICE,
     settings::SYSTEM_DIRECTORY,
-    state::{SERVICE_STATE, former_state_home, state_home},
+    state::{SERVICE_STATE, legacy_state_home, state_home},
 };
 use crate::{
     io::{atomic_file::atomic_write, file_mode::correct_mode},
@@ -101,12 +101,12 @@ impl AddressHints {
     ) -> Self {
         let text = |key| table.get(key).and_then(Value::as_str);
         let owner = services_owner(text("interface"));
-        let former_owner = text("name").unwrap_or(name);
+        let legacy_owner = text("name").unwrap_or(name);
         Self {
             file: self.directory.as_ref().map(|directory| address_file(directory, &self.cluster, &owner)),
             // Before 0.3, the service had a daemon of its own.
             other_file: self.directory.as_ref().map(|directory| {
-                address_file(&former_state_home(directory, name), &self.cluster, former_owner)
+                address_file(&legacy_state_home(directory, name), &self.cluster, legacy_owner)
             }),
             shared: shared.cloned(),
             ..self.clone()

@@ -20,7 +20,7 @@ pub(crate) fn system_file(instance: Option<&Instance>) -> PathBuf {
 }
 
 /// Returns the instance whose [`system_file`] this is.
-pub(crate) fn instance_of(path: &Path) -> Option<String> {
+pub(crate) fn daemon_name_of(path: &Path) -> Option<String> {
     let name = path.strip_prefix(SYSTEM_DIRECTORY).ok()?.to_str()?.strip_suffix(".toml")?;
     (path != system_file(None)).then(|| name.to_owned())
 }

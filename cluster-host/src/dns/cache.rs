@@ -10,7 +10,7 @@ use cluster_core::{Instances, Member, NodeName, Selected, Snapshot, SteadyState,
 
 use super::{
     hosts::Hosts,
-    records::{Instance, Records},
+    records::{Records, ResolvedEndpoint},
 };
 
 /// How many of a service's tags are kept, since a client can ask for any number. A smaller service gets one per instance.
@@ -167,7 +167,7 @@ impl CacheEntry {
             for (member, addresses) in steady.endpoints() {
                 records.set(
                     &member.name,
-                    Some(Instance::new(member, &addresses, steady.is_stale(member), hosts)),
+                    Some(ResolvedEndpoint::new(member, &addresses, steady.is_stale(member), hosts)),
                 );
             }
             if !records.is_empty() {
@@ -181,7 +181,7 @@ impl CacheEntry {
             return Self { records: None, basis };
         };
         for (member, addresses) in endpoints {
-            records.set(&member.name, Some(Instance::new(member, &addresses, is_stale, hosts)));
+            records.set(&member.name, Some(ResolvedEndpoint::new(member, &addresses, is_stale, hosts)));
         }
         Self { records: Some(records), basis }
     }
@@ -203,7 +203,12 @@ impl CacheEntry {
         let (Some(steady), Some(records)) = (steady, &mut self.records) else { return false };
         for name in changed {
             let instance = snapshot.members.get(&name).and_then(|member| {
-                Some(Instance::new(member, &steady.addresses(member)?, steady.is_stale(member), hosts))
+                Some(ResolvedEndpoint::new(
+                    member,
+                    &steady.addresses(member)?,
+                    steady.is_stale(member),
+                    hosts,
+                ))
             });
             records.set(&name, instance);
         }

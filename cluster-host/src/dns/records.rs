@@ -19,7 +19,7 @@ use super::{
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    instances: HashMap<NodeName, Instance>,
+    instances: HashMap<NodeName, ResolvedEndpoint>,
     /// The number of instances that have an address.
     resolved: usize,
     /// The number of instances that have the attribute `weight`.
@@ -36,7 +36,7 @@ pub(super) struct Records {
 
 /// An endpoint whose host names are resolved.
 #[derive(Debug)]
-pub(super) struct Instance {
+pub(super) struct ResolvedEndpoint {
     addresses: Vec<SocketAddr>,
     attributes: Attributes,
     awaited_since: Option<SystemTime>,
@@ -45,7 +45,7 @@ pub(super) struct Instance {
 
 impl Records {
     /// Adds, replaces or removes an instance.
-    pub(super) fn set(&mut self, name: &NodeName, instance: Option<Instance>) {
+    pub(super) fn set(&mut self, name: &NodeName, instance: Option<ResolvedEndpoint>) {
         if let Some(old) = self.instances.remove(name) {
             self.resolved -= usize::from(!old.addresses.is_empty());
             self.weighted -= usize::from(old.has_weight());
@@ -121,7 +121,7 @@ impl Records {
     /// Returns an instance whose SRV record has no port.
     pub(super) fn without_port(&self) -> Option<&NodeName> {
         let lacks_port =
-            |instance: &Instance| instance.address(RecordType::SRV).is_some_and(|it| it.port() == 0);
+            |instance: &ResolvedEndpoint| instance.address(RecordType::SRV).is_some_and(|it| it.port() == 0);
         self.instances.iter().find(|(_, instance)| lacks_port(instance)).map(|(name, _)| name)
     }
 
@@ -148,7 +148,7 @@ impl Records {
     }
 }
 
-impl Instance {
+impl ResolvedEndpoint {
     pub(super) fn new(member: &Member, addresses: &[&str], is_stale: bool, hosts: &Hosts) -> Self {
         let addresses = hosts.resolve(addresses);
         let is_awaited = addresses.is_empty() && hosts.is_awaited(member);

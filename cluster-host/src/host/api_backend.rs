@@ -134,8 +134,8 @@ impl Backend for HostHandle {
         Box::pin(holds::update_node(self, key, update))
     }
 
-    fn instance(&self) -> Option<String> {
-        self.reloader.as_ref()?.instance()
+    fn daemon_name(&self) -> Option<String> {
+        self.reloader.as_ref()?.daemon_name()
     }
 
     fn machine_hold(&self) -> Option<String> {

@@ -195,7 +195,7 @@ impl HostHandle {
 
     /// Returns the nodes that prevent disconnecting, or `None` without `disconnect_after`.
     #[cfg(feature = "cli")]
-    pub(crate) async fn disconnect_obstacles(&self) -> Option<Vec<cluster_core::Obstacle>> {
+    pub(crate) async fn disconnect_obstacles(&self) -> Option<Vec<cluster_core::DisconnectObstacle>> {
         let node = self.node()?;
         self.engine.explain(node).await?.disconnect_obstacles
     }

@@ -16,7 +16,7 @@ use libcluster_engine::{DesiredState, SavedNode};
 use super::{
     JournalContent, StoreKey,
     directory::{JOURNAL, SERVICES, default_directories, default_directory, watcher_name},
-    migration::former_nodes,
+    migration::legacy_nodes,
     services_file::{self, Purpose},
 };
 use crate::config::DAEMON_SERVICE;
@@ -47,7 +47,7 @@ impl Lineage<'_> {
         if let Some(home) = self.home
             && !has_run_services
         {
-            nodes.extend(former_nodes(home, &self.any_node(), desired, &nodes));
+            nodes.extend(legacy_nodes(home, &self.any_node(), desired, &nodes));
         }
         nodes
     }

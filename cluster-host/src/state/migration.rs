@@ -12,15 +12,15 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tracing::{info, warn};
 
 use super::{HoldFiles, JournalContent, StoreKey, default_directory, saver::WRITE_MAX};
-use crate::{config::former_state_home, io::atomic_file::remove_if_present};
+use crate::{config::legacy_state_home, io::atomic_file::remove_if_present};
 
 /// The holds that earlier releases may have stored for a daemon's nodes.
-pub(crate) struct FormerHolds<'a> {
+pub(crate) struct LegacyHolds<'a> {
     pub(crate) files: &'a HoldFiles,
     pub(crate) cluster: &'a str,
 }
 
-impl FormerHolds<'_> {
+impl LegacyHolds<'_> {
     /// Moves all nodes' holds to their current files. `daemon` is the name in the file of the anchor's hold, if that wasn't
     /// its service or basename. This blocks.
     pub(crate) fn import(&self, desired: &DesiredState, saved: &[SavedNode], daemon: Option<&str>) {
@@ -48,7 +48,7 @@ impl FormerHolds<'_> {
         }
 
         let (files, cluster) = (self.files.clone(), self.cluster.to_owned());
-        let import = move || FormerHolds { files: &files, cluster: &cluster }.import_tables(&added);
+        let import = move || LegacyHolds { files: &files, cluster: &cluster }.import_tables(&added);
         let _disk_hangs = timeout(WRITE_MAX, spawn_blocking(import)).await;
     }
 
@@ -63,12 +63,12 @@ impl FormerHolds<'_> {
     /// Takes over the file `OWNER@CLUSTER.hold`.
     fn import_file(&self, owner: &str, name: &HoldName) {
         let file_name = format!("{owner}@{}.hold", self.cluster).replace('/', "_");
-        for former in self.files.directories().map(|directory| directory.join(&file_name)) {
-            if let Some(Entry::Hold(reason)) = hold_file::read(&former, None) {
+        for legacy in self.files.directories().map(|directory| directory.join(&file_name)) {
+            if let Some(Entry::Hold(reason)) = hold_file::read(&legacy, None) {
                 let is_saved = self.files.import(name.clone(), reason);
-                if is_saved && let Err(error) = remove_if_present(&former) {
+                if is_saved && let Err(error) = remove_if_present(&legacy) {
                     let help = "delete it, or the hold returns when the daemon restarts";
-                    warn!(file = %former.display(), err = %error, help, "cannot remove a hold's former file");
+                    warn!(file = %legacy.display(), err = %error, help, "cannot remove a hold's legacy file");
                 }
             }
         }
@@ -88,7 +88,7 @@ impl FormerHolds<'_> {
 }
 
 /// Returns the services as their own daemons have saved them, apart from the `known` ones. Their journals stay as they are.
-pub(super) fn former_nodes(
+pub(super) fn legacy_nodes(
     home: &Path,
     key: &StoreKey,
     desired: &DesiredState,
@@ -99,7 +99,7 @@ pub(super) fn former_nodes(
         if known.iter().any(|saved| saved.member.name == node.name) {
             continue;
         }
-        let directory = default_directory(&former_state_home(home, table), &key.cluster, node.name.as_str());
+        let directory = default_directory(&legacy_state_home(home, table), &key.cluster, node.name.as_str());
         let Some(JournalContent { snapshot, is_same_boot, .. }) =
             JournalContent::of_other_daemon(&directory, key)
         else {
@@ -123,25 +123,25 @@ mod tests {
     #[test]
     fn the_file_of_an_earlier_release_is_only_removed_once_its_hold_is_saved() {
         let home = tempfile::tempdir().unwrap();
-        let (configured, former) = (home.path().join("state"), home.path().join("web@shop.hold"));
-        fs::write(&former, "restoring a backup\n").unwrap();
+        let (configured, legacy) = (home.path().join("state"), home.path().join("web@shop.hold"));
+        fs::write(&legacy, "restoring a backup\n").unwrap();
         fs::write(&configured, "a file is in the way").unwrap();
         let web = HoldName::parse("hold.web.8080").unwrap();
         let import = |configured| {
             let files =
                 HoldFiles::open(HoldDirectories { machine: Some(home.path().to_owned()), configured })
                     .unwrap();
-            FormerHolds { files: &files, cluster: "shop" }.import_file("web", &web);
+            LegacyHolds { files: &files, cluster: "shop" }.import_file("web", &web);
             files.reason(&web)
         };
 
         assert_eq!(
-            (import(Some(configured)).as_deref(), former.exists()),
+            (import(Some(configured)).as_deref(), legacy.exists()),
             (Some("restoring a backup"), true)
         );
 
         import(None);
         assert_eq!(fs::read_to_string(home.path().join("hold.web.8080")).unwrap(), "restoring a backup\n");
-        assert!(!former.exists());
+        assert!(!legacy.exists());
     }
 }

@@ -16,11 +16,11 @@ mod update;
 mod url;
 
 pub use cluster_core::{
-    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, DiscoveryErrors, Endpoint,
-    Endpoints, Epoch, Event, EventKind, Explanation, Forgotten, Health, Isolation, Liveness, Member,
-    MemberState, MemberTopology, MissingCause, MissingNode, NameError, Node, NodeError, NodeName, NodeUpdate,
-    Obstacle, PortState, Preference, QueryError, Readiness, Reason, ReasonCode, ReportDetails, SecretHolder,
-    ServiceQuery, Suspicion, TopologyName, TopologyStatus, UpdatedNode, Witness,
+    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, DisconnectObstacle,
+    DiscoveryErrors, Endpoint, Endpoints, Epoch, Event, EventKind, Explanation, Forgotten, Health, Isolation,
+    Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, NameError, Node, NodeError,
+    NodeName, NodeUpdate, PortState, Preference, QueryError, Readiness, Reason, ReasonCode, ReportDetails,
+    SecretHolder, ServiceQuery, Suspicion, TopologyName, TopologyStatus, UpdatedNode, Witness,
 };
 
 #[cfg(feature = "tower")]

@@ -23,7 +23,6 @@ mod finding;
 mod holders;
 mod holds;
 mod input;
-mod instance;
 mod local_node;
 mod local_nodes;
 mod mailbox;
@@ -37,6 +36,7 @@ mod shutdown;
 mod spec;
 mod stage;
 mod start;
+mod supervised_plugin;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -51,7 +51,7 @@ use tracing::{info, warn};
 
 use self::{
     active::ActiveState, announcement::Announcement, context::Context, failure_detector::FailureDetector,
-    finder::Finders, instance::SupervisedInstance, mailbox::Mailbox, spec::InstanceId, stage::Stage,
+    finder::Finders, mailbox::Mailbox, spec::PluginId, stage::Stage, supervised_plugin::SupervisedPlugin,
 };
 pub use self::{
     failure_detector::{ONLY_TCP, UNSUPPORTED_HELP, UNWATCHED, seed_addresses},
@@ -74,7 +74,7 @@ pub const ISOLATED_HELP: &str =
 #[derive(Debug)]
 pub struct Controller {
     membership: Membership,
-    instances: BTreeMap<InstanceId, SupervisedInstance>,
+    instances: BTreeMap<PluginId, SupervisedPlugin>,
     /// Topologies that have only seeds, and have yet to be started.
     due_without_strategy: Vec<TopologyName>,
     ctx: Context,
@@ -86,7 +86,7 @@ pub struct Controller {
     holds: Holds,
     announcement: Announcement,
     /// Instances that are stopping for good, each with the time when we stop waiting for it.
-    stopping: Vec<(SupervisedInstance, Instant)>,
+    stopping: Vec<(SupervisedPlugin, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
     /// Whether the daemon was isolated when the events were last published.
@@ -316,7 +316,7 @@ impl Controller {
     }
 
     fn next_due(&self) -> Option<Instant> {
-        let starts = self.instances.values().filter_map(SupervisedInstance::due);
+        let starts = self.instances.values().filter_map(SupervisedPlugin::due);
         let stopping = self.stopping.iter().map(|(_, until)| *until);
         let paced = self.instances.values().filter_map(|instance| instance.pacer.due());
         let own = starts

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::{
     check::HealthCheck,
     desired::{DesiredTopology, ResolvedPlugin},
-    fitness::Fitness,
+    proof_of_running::ProofOfRunning,
 };
 
 /// The maximum number of counters per topology.
@@ -22,7 +22,7 @@ const COUNTERS_MAX: usize = 128;
 pub(crate) struct SharedStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
     /// An entry for each topology's strategy, and another for its connector.
-    fitness: Mutex<Vec<(TopologyName, Fitness)>>,
+    proof_of_running: Mutex<Vec<(TopologyName, ProofOfRunning)>>,
     finders: Mutex<BTreeMap<String, FinderStats>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
@@ -101,14 +101,14 @@ impl SharedStatus {
         });
     }
 
-    pub(crate) fn set_fitness(&self, fitness: Vec<(TopologyName, Fitness)>) {
-        *self.fitness.lock() = fitness;
+    pub(crate) fn set_fitness(&self, proof_of_running: Vec<(TopologyName, ProofOfRunning)>) {
+        *self.proof_of_running.lock() = proof_of_running;
     }
 
     /// Returns the topologies whose strategy or connector hasn't shown that it runs.
     pub(crate) fn without_plugin(&self, now: Instant) -> BTreeSet<TopologyName> {
-        let fitness = self.fitness.lock();
-        let unfit = fitness.iter().filter(|(_, fitness)| !fitness.runs(now));
+        let proof_of_running = self.proof_of_running.lock();
+        let unfit = proof_of_running.iter().filter(|(_, proof_of_running)| !proof_of_running.runs(now));
         unfit.map(|(topology, _)| topology.clone()).collect()
     }
 

@@ -39,8 +39,8 @@ fn removal(cluster: &Scenario) -> Option<ReasonCode> {
     removals.find(|event| event.node == Some(name("s")))?.reason.as_ref()?.code()
 }
 
-fn is_foreign(cluster: &Scenario) -> bool {
-    cluster.membership.snapshot().members["s@h"].evidence.foreign
+fn takes_no_erlang(cluster: &Scenario) -> bool {
+    cluster.membership.snapshot().members["s@h"].evidence.takes_no_erlang
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn allow_limits_the_services_of_a_listed_daemon() {
 #[test]
 fn an_unnamed_service_is_no_erlang_node_even_if_seeds_have_it_too() {
     let mut cluster = with_service(Connect::Beam);
-    assert!(is_foreign(&cluster));
+    assert!(takes_no_erlang(&cluster));
 
     let seeds = "seeds".parse().unwrap();
     let list = cluster.membership.topologies[&topology()].spec.clone();
@@ -236,7 +236,7 @@ fn an_unnamed_service_is_no_erlang_node_even_if_seeds_have_it_too() {
     cluster.wait(60);
 
     assert_eq!(cluster.membership.snapshot().members["s@h"].topologies.len(), 2);
-    assert!(is_foreign(&cluster) && !is_dialed(&cluster));
+    assert!(takes_no_erlang(&cluster) && !is_dialed(&cluster));
 }
 
 #[test]

@@ -15,8 +15,8 @@ use super::{
     Controller, Output,
     active::PendingRemoval,
     holders::Holder,
-    instance::SupervisedInstance,
-    spec::{InstanceId, InstanceSpec, Lists},
+    spec::{Lists, PluginId, PluginSpec},
+    supervised_plugin::SupervisedPlugin,
 };
 use crate::{
     desired::{DesiredConnector, DesiredState, DesiredTopology, TopologyChange},
@@ -98,7 +98,7 @@ impl Controller {
 
     /// Starts a new connector, or updates a running one. It only restarts if its options or its code changed.
     fn apply_connector(&mut self, id: ConnectorId, desired: &DesiredConnector, now: Now) {
-        let instance_id = InstanceId::Connector(id);
+        let instance_id = PluginId::Connector(id);
         // Stopping a connector would take its members down, so the old version runs until the new one is usable.
         let runs_usable_version = self.active.connectors.get(&id).is_some_and(|it| it.plugin.is_usable());
         if !desired.plugin.is_usable()
@@ -114,8 +114,8 @@ impl Controller {
                 self.ctx.locals.anchor_mut().await_connector(id, &desired.plugin.name);
             }
             self.membership.add_connector(desired.spec(id));
-            let instance = SupervisedInstance::new(
-                InstanceSpec::of_connector(id, desired),
+            let instance = SupervisedPlugin::new(
+                PluginSpec::of_connector(id, desired),
                 RestartPolicy::ALWAYS,
                 now.instant,
             );
@@ -131,7 +131,7 @@ impl Controller {
         if before.plugin.has_same_options(&desired.plugin) && before.plugin.code == desired.plugin.code {
             instance.set_topologies(&desired.topologies);
         } else {
-            instance.replace(InstanceSpec::of_connector(id, desired), RestartPolicy::ALWAYS, now.instant);
+            instance.replace(PluginSpec::of_connector(id, desired), RestartPolicy::ALWAYS, now.instant);
             let reason = "the connector is restarted with a new configuration".into();
             self.membership.handle_connector(id, ConnectorInput::Stopped { reason }, now);
         }
@@ -152,7 +152,7 @@ impl Controller {
             self.membership.replace_source(name, now);
         }
 
-        let id = InstanceId::Strategy(name.clone());
+        let id = PluginId::Strategy(name.clone());
         if change == TopologyChange::Kept {
             let Some(instance) = self.instances.get_mut(&id) else { return };
             // A reload revives a strategy that we gave up on, since the cause may have been fixed. With another limit, it
@@ -164,13 +164,13 @@ impl Controller {
         }
 
         self.ctx.status.add(name.clone(), TopologyStats::of(desired));
-        match (InstanceSpec::of_strategy(name, desired), self.instances.get_mut(&id)) {
+        match (PluginSpec::of_strategy(name, desired), self.instances.get_mut(&id)) {
             (Some(spec), Some(instance)) => {
                 instance.replace(spec, desired.restart, now.instant);
                 self.membership.strategy_stopped(name, now);
             }
             (Some(spec), None) => {
-                self.instances.insert(id, SupervisedInstance::new(spec, desired.restart, now.instant));
+                self.instances.insert(id, SupervisedPlugin::new(spec, desired.restart, now.instant));
             }
             (None, _) => {
                 self.stop_instance(&id, now);
@@ -191,7 +191,7 @@ impl Controller {
         let deadline = now.instant + REPORT_AWAITED_MAX;
         self.active.removals.insert(name.clone(), PendingRemoval { awaited, deadline });
         // The node keeps running, so the strategy must not tell the others that it's leaving.
-        self.stop_instance(&InstanceId::Strategy(name.clone()), now);
+        self.stop_instance(&PluginId::Strategy(name.clone()), now);
     }
 
     /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.
@@ -204,7 +204,7 @@ impl Controller {
         for id in self.active.take_unused_connectors() {
             self.ctx.locals.anchor_mut().remove_connector(id);
             self.membership.remove_connector(id, now);
-            self.stop_instance(&InstanceId::Connector(id), now);
+            self.stop_instance(&PluginId::Connector(id), now);
         }
     }
 }

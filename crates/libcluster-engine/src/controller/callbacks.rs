@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use super::{
     backlog::Backlog,
     context::Context,
-    mailbox::{InstanceEvent, Mailbox},
-    spec::{InstanceId, InstanceSpec},
+    mailbox::{Mailbox, PluginEvent},
+    spec::{PluginId, PluginSpec},
 };
 use crate::{restart::ExitReason, status::SharedStatus};
 
@@ -34,8 +34,8 @@ const NODE_BYTES: usize = 128;
 
 /// The callbacks for one start of an instance. They queue events in the controller's mailbox.
 #[derive(Debug)]
-pub(crate) struct InstanceCallbacks {
-    id: InstanceId,
+pub(crate) struct PluginCallbacks {
+    id: PluginId,
     /// The serial number of this start.
     start: u64,
     label: String,
@@ -51,8 +51,8 @@ pub(crate) struct InstanceCallbacks {
     is_denied: AtomicBool,
 }
 
-impl InstanceCallbacks {
-    pub(crate) fn new(spec: &InstanceSpec, members_max: usize, start: u64, ctx: &Context) -> Self {
+impl PluginCallbacks {
+    pub(crate) fn new(spec: &PluginSpec, members_max: usize, start: u64, ctx: &Context) -> Self {
         Self {
             id: spec.id.clone(),
             start,
@@ -85,7 +85,7 @@ impl InstanceCallbacks {
         CallLimits::for_members(self.members_max.load(Ordering::Relaxed))
     }
 
-    fn push(&self, event: InstanceEvent) {
+    fn push(&self, event: PluginEvent) {
         self.mailbox.push(self.start, event, self.backlog.add(0));
     }
 
@@ -93,13 +93,13 @@ impl InstanceCallbacks {
     /// whereas nothing would repeat an exit or a completed operation.
     fn push_or_drop(&self, input: ConnectorInput, bytes: usize) {
         match self.backlog.try_add(bytes, self.call_limits().list_bytes_max) {
-            Some(share) => self.mailbox.push(self.start, InstanceEvent::Connector(input), share),
+            Some(share) => self.mailbox.push(self.start, PluginEvent::Connector(input), share),
             None => self.mailbox.count_dropped(),
         }
     }
 }
 
-impl HostCallbacks for InstanceCallbacks {
+impl HostCallbacks for PluginCallbacks {
     fn limits(&self) -> Option<CallLimits> {
         Some(self.call_limits())
     }
@@ -114,7 +114,7 @@ impl HostCallbacks for InstanceCallbacks {
 
     fn report(&self, report: Report) -> Result<(), ReportError> {
         // Only strategies discover nodes.
-        if matches!(self.id, InstanceId::Connector(_)) {
+        if matches!(self.id, PluginId::Connector(_)) {
             return Err(ReportError::HostFailed);
         }
         let size = |nodes: &NodeList| nodes.as_bytes().len() + nodes.len() * NODE_BYTES;
@@ -135,7 +135,7 @@ impl HostCallbacks for InstanceCallbacks {
             self.status.record_counters(topology, &status.counters);
         }
         self.is_denied.store(status.health == Health::Denied, Ordering::SeqCst);
-        self.push(InstanceEvent::Status(status));
+        self.push(PluginEvent::Status(status));
     }
 
     fn completed(&self, op: u64, outcome: OperationOutcome) {
@@ -150,10 +150,7 @@ impl HostCallbacks for InstanceCallbacks {
             }
             OperationOutcome::Retained(reason) => Outcome::Retained(reason),
         };
-        self.push(InstanceEvent::Connector(ConnectorInput::Completed {
-            operation: OperationId(op),
-            outcome,
-        }));
+        self.push(PluginEvent::Connector(ConnectorInput::Completed { operation: OperationId(op), outcome }));
     }
 
     fn connection(&self, change: ConnectionChange) {
@@ -176,15 +173,15 @@ impl HostCallbacks for InstanceCallbacks {
     }
 
     fn availability(&self, available: Result<(), Reason>) {
-        self.push(InstanceEvent::Connector(ConnectorInput::Availability(available)));
+        self.push(PluginEvent::Connector(ConnectorInput::Availability(available)));
     }
 
     fn local(&self, report: LocalReport) {
-        self.push(InstanceEvent::Local(report));
+        self.push(PluginEvent::Local(report));
     }
 
     fn broke_down(&self, exit: Exit) {
-        self.push(InstanceEvent::Exited(match exit.kind {
+        self.push(PluginEvent::Exited(match exit.kind {
             // It had to be killed after we asked it to stop.
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
             ExitKind::Failed | ExitKind::Panicked => ExitReason::BrokeDown(exit.into()),
@@ -192,7 +189,7 @@ impl HostCallbacks for InstanceCallbacks {
     }
 
     fn exited(&self, exit: Exit) {
-        self.push(InstanceEvent::Exited(match exit.kind {
+        self.push(PluginEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
             ExitKind::Failed => {
                 ExitReason::Failed(Reason::from(exit).with_denied(self.is_denied.load(Ordering::SeqCst)))
@@ -208,9 +205,9 @@ mod tests {
 
     use super::*;
 
-    fn callbacks() -> InstanceCallbacks {
-        InstanceCallbacks {
-            id: InstanceId::Connector(ConnectorId(1)),
+    fn callbacks() -> PluginCallbacks {
+        PluginCallbacks {
+            id: PluginId::Connector(ConnectorId(1)),
             start: 1,
             label: String::new(),
             topologies: Mutex::default(),
@@ -232,7 +229,7 @@ mod tests {
             callbacks.exited(Exit { kind: ExitKind::Failed, reason: None });
 
             let (_, event) = callbacks.mailbox.drain().events.pop().unwrap();
-            assert!(matches!(event, InstanceEvent::Exited(exit) if exit.reason().is_denied() == is_denied));
+            assert!(matches!(event, PluginEvent::Exited(exit) if exit.reason().is_denied() == is_denied));
         }
     }
 
@@ -245,6 +242,6 @@ mod tests {
         callbacks.connections(1, Vec::new());
 
         let (_, event) = callbacks.mailbox.drain().events.pop().unwrap();
-        assert!(matches!(event, InstanceEvent::Connector(ConnectorInput::Listed { operation: None, .. })));
+        assert!(matches!(event, PluginEvent::Connector(ConnectorInput::Listed { operation: None, .. })));
     }
 }

@@ -4,7 +4,7 @@
 //! A member that is up but doesn't answer the detector is *unwatched*.
 
 mod address_tests;
-mod guard;
+mod disconnect_vote;
 mod inspection;
 mod problems;
 mod secrets;
@@ -29,7 +29,7 @@ use tracing::{debug, warn};
 
 use self::{
     address_tests::AddressTests,
-    guard::GuardedDials,
+    disconnect_vote::GuardedDials,
     problems::{
         DOUBTED, LOST_WITH_SECRET, NAME_CONFLICT, RELAYED, SHADOWED, UNANNOUNCED_NETWORK,
         UNREACHABLE_ADDRESSES,

@@ -5,8 +5,8 @@ use cluster_core::Now;
 use super::{
     Controller,
     finder::{Finder, Finders},
-    instance::SupervisedInstance,
-    spec::{InstanceId, InstanceSpec},
+    spec::{PluginId, PluginSpec},
+    supervised_plugin::SupervisedPlugin,
 };
 use crate::{desired::DesiredState, restart::RestartPolicy, status::FinderStats};
 
@@ -15,12 +15,12 @@ impl Controller {
     pub(super) fn apply_finders(&mut self, previous: &DesiredState, now: Now) {
         for name in previous.finders.keys() {
             if !self.active.desired.finders.contains_key(name) {
-                self.stop_instance(&InstanceId::Finder(name.clone()), now);
+                self.stop_instance(&PluginId::Finder(name.clone()), now);
             }
         }
 
         for (name, finder) in &self.active.desired.finders {
-            let spec = InstanceSpec::of_finder(name, finder);
+            let spec = PluginSpec::of_finder(name, finder);
             match self.instances.get_mut(&spec.id) {
                 Some(running)
                     if running.spec.plugin.has_same_options(&spec.plugin)
@@ -29,7 +29,7 @@ impl Controller {
                 None => {
                     let id = spec.id.clone();
                     self.instances
-                        .insert(id, SupervisedInstance::new(spec, RestartPolicy::ALWAYS, now.instant));
+                        .insert(id, SupervisedPlugin::new(spec, RestartPolicy::ALWAYS, now.instant));
                 }
             }
         }

@@ -10,12 +10,12 @@ use cluster_core::{Completeness, Health, Report, membership::ConnectorInput};
 use cluster_types::{LocalReport, plugin::InstanceStatus};
 use parking_lot::Mutex;
 
-use super::{backlog::Share, spec::InstanceId};
-use crate::{fitness::Sign, restart::ExitReason};
+use super::{backlog::Share, spec::PluginId};
+use crate::{proof_of_running::Sign, restart::ExitReason};
 
 /// An event from an instance. Node reports have their own queue.
 #[derive(Debug)]
-pub(crate) enum InstanceEvent {
+pub(crate) enum PluginEvent {
     Status(InstanceStatus),
     Connector(ConnectorInput),
     /// The local node's state.
@@ -23,21 +23,21 @@ pub(crate) enum InstanceEvent {
     Exited(ExitReason),
 }
 
-impl InstanceEvent {
+impl PluginEvent {
     /// Returns what this event shows about the plugin that sent it.
-    pub(crate) fn sign(&self, sender: &InstanceId) -> Option<Sign> {
+    pub(crate) fn sign(&self, sender: &PluginId) -> Option<Sign> {
         match (sender, self) {
             // A strategy may exit merely because its source is down. A connector has no source, so any exit is a
             // breakdown.
-            (_, Self::Exited(ExitReason::BrokeDown(_))) | (InstanceId::Connector(_), Self::Exited(_)) => {
+            (_, Self::Exited(ExitReason::BrokeDown(_))) | (PluginId::Connector(_), Self::Exited(_)) => {
                 Some(Sign::Breakdown)
             }
             // `Starting` proves nothing, because a plugin that will never work reports that too.
-            (InstanceId::Strategy(_), Self::Status(status)) if status.health != Health::Starting => {
+            (PluginId::Strategy(_), Self::Status(status)) if status.health != Health::Starting => {
                 Some(Sign::Activity)
             }
             // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
-            (InstanceId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),
+            (PluginId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),
             _ => None,
         }
     }
@@ -53,9 +53,9 @@ pub(crate) struct Mailbox {
 /// The mailbox's contents. Reports are handled before events.
 #[derive(Debug, Default)]
 pub(crate) struct Drained {
-    pub(crate) reports: BTreeMap<InstanceId, PendingReports>,
+    pub(crate) reports: BTreeMap<PluginId, PendingReports>,
     /// Each event comes with the serial number of the start that sent it.
-    pub(crate) events: Vec<(u64, InstanceEvent)>,
+    pub(crate) events: Vec<(u64, PluginEvent)>,
     /// How many connection changes were dropped.
     pub(crate) dropped: u64,
     /// Keep these until everything has been handled, since it takes memory for that long.
@@ -91,7 +91,7 @@ impl Mailbox {
     }
 
     /// Adds a report.
-    pub(crate) fn report(&self, sender: &InstanceId, start: u64, report: Report, share: Share) {
+    pub(crate) fn report(&self, sender: &PluginId, start: u64, report: Report, share: Share) {
         let mut queue = self.queue.lock();
         let new = || PendingReports { start, reports: Vec::new() };
         let pending = queue.reports.entry(sender.clone()).or_insert_with(new);
@@ -111,7 +111,7 @@ impl Mailbox {
     }
 
     /// Adds an event.
-    pub(crate) fn push(&self, start: u64, event: InstanceEvent, share: Share) {
+    pub(crate) fn push(&self, start: u64, event: PluginEvent, share: Share) {
         let mut queue = self.queue.lock();
         queue.events.push((start, event));
         queue.shares.push(share);
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_complete_list_replaces_no_earlier_changes() {
         let (mailbox, topology) =
-            (Mailbox::new(Waker::noop().clone()), InstanceId::Strategy("t".parse().unwrap()));
+            (Mailbox::new(Waker::noop().clone()), PluginId::Strategy("t".parse().unwrap()));
         let left = Changes::default().with_removals([Node::try_new("a@h").unwrap()]);
         let reports = [view(&["a@h", "b@h"]), Report::Apply(left), view(&["b@h"])];
         for report in &reports {
@@ -172,10 +172,10 @@ mod tests {
 
     #[test]
     fn a_strategy_shows_no_life_by_starting_or_by_exiting() {
-        let sign = |event: InstanceEvent| event.sign(&InstanceId::Strategy("t".parse().unwrap()));
-        let status = |health| InstanceEvent::Status(InstanceStatus::new(health, None));
+        let sign = |event: PluginEvent| event.sign(&PluginId::Strategy("t".parse().unwrap()));
+        let status = |health| PluginEvent::Status(InstanceStatus::new(health, None));
         assert_eq!(sign(status(Health::Starting)), None);
-        assert_eq!(sign(InstanceEvent::Exited(ExitReason::Failed("bad".into()))), None);
+        assert_eq!(sign(PluginEvent::Exited(ExitReason::Failed("bad".into()))), None);
         assert_eq!(sign(status(Health::Degraded)), Some(Sign::Activity));
     }
 
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn a_later_start_replaces_an_earlier_one() {
         let (mailbox, topology) =
-            (Mailbox::new(Waker::noop().clone()), InstanceId::Strategy("t".parse().unwrap()));
+            (Mailbox::new(Waker::noop().clone()), PluginId::Strategy("t".parse().unwrap()));
         for (start, name) in [(1, "a@h"), (2, "b@h"), (1, "c@h")] {
             mailbox.report(&topology, start, view(&[name]), share());
         }

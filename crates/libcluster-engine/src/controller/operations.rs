@@ -11,7 +11,7 @@ use cluster_detector::Finding;
 use cluster_types::Operation;
 use tracing::{info, warn};
 
-use super::{Controller, instance::SupervisedInstance, spec::InstanceId};
+use super::{Controller, spec::PluginId, supervised_plugin::SupervisedPlugin};
 
 impl Controller {
     /// Passes the dials that the guard has ruled on to their connectors, and the detector's findings to the membership.
@@ -64,8 +64,7 @@ impl Controller {
     /// Passes an effect to its connector, or fails it if it has no `permission`.
     fn submit(&mut self, effect: Effect, permission: Result<(), Reason>, now: Now) {
         let (connector, operation) = identity(&effect);
-        let running =
-            self.instances.get(&InstanceId::Connector(connector)).and_then(SupervisedInstance::running);
+        let running = self.instances.get(&PluginId::Connector(connector)).and_then(SupervisedPlugin::running);
         let (request, deadline) = match effect {
             Effect::Connect { node, deadline, .. } => (Operation::Connect(node), deadline),
             Effect::Disconnect { node, deadline, only_if_dead: true, .. } => {

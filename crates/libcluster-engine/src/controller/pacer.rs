@@ -10,7 +10,7 @@ use std::{
 
 use cluster_core::{Health, membership::ConnectorInput};
 
-use super::mailbox::InstanceEvent;
+use super::mailbox::PluginEvent;
 
 /// The time between two changes, in the long run.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ pub(super) struct Pacer {
     /// When the allowance last grew.
     refilled_at: Instant,
     /// The newest value of each kind, and the newest denial, in the order in which they came.
-    waiting: Vec<InstanceEvent>,
+    waiting: Vec<PluginEvent>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,8 +43,8 @@ impl Pacer {
     }
 
     /// Takes an event, and returns those that are to be handled now.
-    pub(super) fn handle(&mut self, event: InstanceEvent, now: Instant) -> Vec<InstanceEvent> {
-        if let InstanceEvent::Exited(_) = event {
+    pub(super) fn handle(&mut self, event: PluginEvent, now: Instant) -> Vec<PluginEvent> {
+        if let PluginEvent::Exited(_) = event {
             self.waiting.push(event);
             return mem::take(&mut self.waiting);
         }
@@ -56,7 +56,7 @@ impl Pacer {
     }
 
     /// Returns the waiting events if their time has come.
-    pub(super) fn take_due(&mut self, now: Instant) -> Vec<InstanceEvent> {
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<PluginEvent> {
         let intervals = now.saturating_duration_since(self.refilled_at).as_millis() / INTERVAL.as_millis();
         if intervals > 0 {
             self.allowance =
@@ -78,13 +78,13 @@ impl Pacer {
 
 impl Kind {
     /// Returns `None` for an event that matters even after a later one.
-    fn of(event: &InstanceEvent) -> Option<Self> {
+    fn of(event: &PluginEvent) -> Option<Self> {
         match event {
-            InstanceEvent::Status(status) if status.health == Health::Denied => Some(Self::Denial),
-            InstanceEvent::Status(_) => Some(Self::Status),
-            InstanceEvent::Connector(ConnectorInput::Availability(_)) => Some(Self::Availability),
-            InstanceEvent::Local(_) => Some(Self::Local),
-            InstanceEvent::Connector(_) | InstanceEvent::Exited(_) => None,
+            PluginEvent::Status(status) if status.health == Health::Denied => Some(Self::Denial),
+            PluginEvent::Status(_) => Some(Self::Status),
+            PluginEvent::Connector(ConnectorInput::Availability(_)) => Some(Self::Availability),
+            PluginEvent::Local(_) => Some(Self::Local),
+            PluginEvent::Connector(_) | PluginEvent::Exited(_) => None,
         }
     }
 
@@ -100,14 +100,14 @@ mod tests {
     use super::*;
     use crate::{clock, restart::ExitReason};
 
-    fn status(health: Health, number: u32) -> InstanceEvent {
-        InstanceEvent::Status(InstanceStatus::new(health, Some(number.to_string().into())))
+    fn status(health: Health, number: u32) -> PluginEvent {
+        PluginEvent::Status(InstanceStatus::new(health, Some(number.to_string().into())))
     }
 
-    fn shown(events: Vec<InstanceEvent>) -> Vec<String> {
+    fn shown(events: Vec<PluginEvent>) -> Vec<String> {
         let show = |event| match event {
-            InstanceEvent::Status(status) => format!("{} {}", status.health, status.reason.unwrap()),
-            InstanceEvent::Exited(_) => "exit".to_owned(),
+            PluginEvent::Status(status) => format!("{} {}", status.health, status.reason.unwrap()),
+            PluginEvent::Exited(_) => "exit".to_owned(),
             _ => "other".to_owned(),
         };
         events.into_iter().map(show).collect()
@@ -142,7 +142,7 @@ mod tests {
         let now = clock::now().instant;
         let mut pacer = exhausted(now);
         pacer.handle(status(Health::Denied, 1), now);
-        let exit = InstanceEvent::Exited(ExitReason::Finished);
+        let exit = PluginEvent::Exited(ExitReason::Finished);
         assert_eq!(shown(pacer.handle(exit, now)), ["denied 1", "exit"]);
     }
 }

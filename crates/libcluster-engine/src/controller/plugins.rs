@@ -11,12 +11,12 @@ use tracing::{debug, warn};
 
 use super::{
     Controller,
-    instance::{STOP_MAX, health_for_exit},
-    mailbox::{InstanceEvent, PendingReports},
-    spec::InstanceId,
+    mailbox::{PendingReports, PluginEvent},
+    spec::PluginId,
+    supervised_plugin::{STOP_MAX, health_for_exit},
 };
 use crate::{
-    fitness::Sign,
+    proof_of_running::Sign,
     restart::{ExitReason, RestartDecision},
 };
 
@@ -34,18 +34,18 @@ impl Controller {
             self.starts += 1;
             let started = instance.start(&self.ctx, self.starts, now.instant);
             match (&instance.spec.id, started) {
-                (InstanceId::Strategy(topology), Ok(())) => {
+                (PluginId::Strategy(topology), Ok(())) => {
                     self.membership.strategy_started(topology, now);
                     self.membership.set_health(topology, Health::Starting, None, now);
                     debug!(%topology, strategy = instance.spec.plugin.name, "strategy started");
                 }
-                (InstanceId::Finder(name), Ok(())) => {
+                (PluginId::Finder(name), Ok(())) => {
                     if let Some(finder) = self.finders.get_mut(name) {
                         finder.handle_start();
                     }
                     debug!(service = name, strategy = instance.spec.plugin.name, "strategy started");
                 }
-                (InstanceId::Connector(id), Ok(())) => {
+                (PluginId::Connector(id), Ok(())) => {
                     self.membership.handle_connector(*id, ConnectorInput::Started, now);
                     debug!(connector = instance.spec.plugin.name, "connector started");
                 }
@@ -72,13 +72,13 @@ impl Controller {
         self.on_reports(drained.reports, now);
 
         for (start, event) in drained.events {
-            let has_exited = matches!(event, InstanceEvent::Exited(_));
+            let has_exited = matches!(event, PluginEvent::Exited(_));
             match self.instances.values_mut().find(|instance| instance.is_live(start)) {
                 Some(instance) if has_exited && is_stopping => instance.detach(),
                 Some(instance) if instance.is_current(start) => {
                     let id = instance.spec.id.clone();
                     for event in instance.pacer.handle(event, now.instant) {
-                        self.on_instance_event(&id, event, now);
+                        self.on_plugin_event(&id, event, now);
                     }
                 }
                 // An instance that is being replaced has exited, so its successor can start early.
@@ -108,29 +108,29 @@ impl Controller {
             due.extend(instance.pacer.take_due(now.instant).into_iter().map(|event| (id.clone(), event)));
         }
         for (id, event) in due {
-            self.on_instance_event(&id, event, now);
+            self.on_plugin_event(&id, event, now);
         }
     }
 
-    fn on_reports(&mut self, mut reports: BTreeMap<InstanceId, PendingReports>, now: Now) {
+    fn on_reports(&mut self, mut reports: BTreeMap<PluginId, PendingReports>, now: Now) {
         reports.retain(|id, pending| self.instances.get(id).is_some_and(|it| it.is_current(pending.start)));
-        let has_found = reports.keys().any(|id| matches!(id, InstanceId::Finder(_)));
+        let has_found = reports.keys().any(|id| matches!(id, PluginId::Finder(_)));
 
         for (id, pending) in reports {
             self.on_sign(&id, pending.sign(), now);
             match &id {
-                InstanceId::Strategy(topology) => {
+                PluginId::Strategy(topology) => {
                     self.ctx.status.record_report(topology, now.wall);
                     for report in pending.reports {
                         self.on_report(topology, report, now);
                     }
                 }
-                InstanceId::Finder(name) => self.change_finder(name, |finder| {
+                PluginId::Finder(name) => self.change_finder(name, |finder| {
                     for report in &pending.reports {
                         finder.handle_report(report);
                     }
                 }),
-                InstanceId::Connector(_) => {}
+                PluginId::Connector(_) => {}
             }
         }
         // A daemon that is stopping has already decided each service's fate.
@@ -149,7 +149,7 @@ impl Controller {
         self.ctx.status.record_view(topology, has_accepted_all, now.wall);
     }
 
-    fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent, now: Now) {
+    fn on_plugin_event(&mut self, id: &PluginId, event: PluginEvent, now: Now) {
         if let Some(sign) = event.sign(id) {
             self.on_sign(id, sign, now);
         }
@@ -158,15 +158,15 @@ impl Controller {
             // Counters travel with the health, so `Starting` only means that a strategy has counted something before
             // it had a health to report. The other two events only make sense for connectors.
             (
-                InstanceId::Strategy(_) | InstanceId::Finder(_),
-                InstanceEvent::Status(InstanceStatus { health: Health::Starting, .. })
-                | InstanceEvent::Connector(_)
-                | InstanceEvent::Local(_),
+                PluginId::Strategy(_) | PluginId::Finder(_),
+                PluginEvent::Status(InstanceStatus { health: Health::Starting, .. })
+                | PluginEvent::Connector(_)
+                | PluginEvent::Local(_),
             ) => {}
-            (InstanceId::Finder(name), InstanceEvent::Status(status)) => {
+            (PluginId::Finder(name), PluginEvent::Status(status)) => {
                 self.change_finder(name, |finder| finder.handle_status(status));
             }
-            (InstanceId::Strategy(topology), InstanceEvent::Status(status)) => {
+            (PluginId::Strategy(topology), PluginEvent::Status(status)) => {
                 let InstanceStatus { health, reason, is_failing, .. } = status;
                 self.membership.set_failing(topology, is_failing, now);
                 self.ctx.status.record_health(topology, health, reason.as_ref());
@@ -179,10 +179,7 @@ impl Controller {
                     now,
                 );
             }
-            (
-                InstanceId::Connector(connector),
-                InstanceEvent::Status(InstanceStatus { health, reason, .. }),
-            ) => {
+            (PluginId::Connector(connector), PluginEvent::Status(InstanceStatus { health, reason, .. })) => {
                 let problem = if matches!(health, Health::Degraded | Health::Denied) {
                     Some((health, reason.unwrap_or_else(|| "the connector gave no reason".into())))
                 } else {
@@ -190,10 +187,10 @@ impl Controller {
                 };
                 self.membership.handle_connector(*connector, ConnectorInput::Health(problem), now);
             }
-            (InstanceId::Connector(connector), InstanceEvent::Local(report)) => {
+            (PluginId::Connector(connector), PluginEvent::Local(report)) => {
                 self.on_local_report(*connector, report, now);
             }
-            (InstanceId::Connector(connector), InstanceEvent::Connector(input)) => {
+            (PluginId::Connector(connector), PluginEvent::Connector(input)) => {
                 if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
                     (&mut self.detector, &input)
                 {
@@ -202,28 +199,29 @@ impl Controller {
                 }
                 self.membership.handle_connector(*connector, input, now);
             }
-            (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit, now),
+            (id, PluginEvent::Exited(exit)) => self.on_exit(id, &exit, now),
         }
     }
 
-    fn on_sign(&mut self, id: &InstanceId, sign: Sign, now: Now) {
+    fn on_sign(&mut self, id: &PluginId, sign: Sign, now: Now) {
         let Some(instance) = self.instances.get_mut(id) else { return };
-        let before = instance.fitness;
-        instance.fitness = before.after(sign, now.instant);
+        let before = instance.proof_of_running;
+        instance.proof_of_running = before.after(sign, now.instant);
 
-        if instance.fitness != before {
+        if instance.proof_of_running != before {
             self.publish_fitness();
         }
     }
 
     /// Tells other threads how fit each topology's strategy and connector are.
     pub(super) fn publish_fitness(&self) {
-        let mut fitness = Vec::new();
+        let mut proof_of_running = Vec::new();
         for instance in self.instances.values() {
-            fitness
-                .extend(instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.fitness)));
+            proof_of_running.extend(
+                instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.proof_of_running)),
+            );
         }
-        self.ctx.status.set_fitness(fitness);
+        self.ctx.status.set_fitness(proof_of_running);
     }
 
     /// Handles a connector's report about the local node.
@@ -236,7 +234,7 @@ impl Controller {
     }
 
     /// Handles an instance's exit, or a failed start.
-    fn on_exit(&mut self, id: &InstanceId, exit: &ExitReason, now: Now) {
+    fn on_exit(&mut self, id: &PluginId, exit: &ExitReason, now: Now) {
         let random = self.random.f64();
         let Some(instance) = self.instances.get_mut(id) else {
             return;
@@ -247,7 +245,7 @@ impl Controller {
         debug!(instance = instance.spec.label(), %reason, "instance exited");
 
         match id {
-            InstanceId::Strategy(topology) => {
+            PluginId::Strategy(topology) => {
                 if matches!(decision, RestartDecision::RestartAt(_)) {
                     self.ctx.status.record_restarts(topology, instance.restarts.count);
                 }
@@ -257,8 +255,8 @@ impl Controller {
                 self.membership.strategy_stopped(topology, now);
                 self.membership.set_health(topology, health, Some(reason), now);
             }
-            InstanceId::Finder(name) => self.change_finder(name, |finder| finder.handle_exit(reason)),
-            InstanceId::Connector(connector) => {
+            PluginId::Finder(name) => self.change_finder(name, |finder| finder.handle_exit(reason)),
+            PluginId::Connector(connector) => {
                 self.ctx.counters.connector_restarted(&instance.spec.plugin.name);
 
                 // If this connector was our view of the local node, we can't vouch for the node any more.
@@ -270,7 +268,7 @@ impl Controller {
     }
 
     /// Stops an instance for good. The node itself keeps running, so nothing is announced.
-    pub(super) fn stop_instance(&mut self, id: &InstanceId, now: Now) {
+    pub(super) fn stop_instance(&mut self, id: &PluginId, now: Now) {
         if let Some(mut instance) = self.instances.remove(id) {
             instance.stop(StopReason::Restart);
             if instance.is_running() {

@@ -2,7 +2,7 @@
 
 use cluster_core::Now;
 
-use super::{Controller, Output, instance::SupervisedInstance, local_node::LocalNodeTracker};
+use super::{Controller, Output, local_node::LocalNodeTracker, supervised_plugin::SupervisedPlugin};
 
 impl Controller {
     /// Publishes the local nodes that may have changed.
@@ -23,7 +23,7 @@ impl Controller {
         if self.published_local != *local {
             self.published_local.clone_from(local);
             self.ctx.status.set_node(local.name.clone());
-            for (plugin, _) in self.instances.values().filter_map(SupervisedInstance::running) {
+            for (plugin, _) in self.instances.values().filter_map(SupervisedPlugin::running) {
                 plugin.update(local);
             }
         }

@@ -11,9 +11,9 @@ use tracing::warn;
 
 use super::{
     Controller, Input, Output, Stop,
-    instance::{STOP_MAX, SupervisedInstance},
     local_node::{Fate, LocalNodeTracker},
     stage::Stage,
+    supervised_plugin::{STOP_MAX, SupervisedPlugin},
 };
 
 /// How long the detector stays open after dropping some services, for the daemons that missed that and ask for the list.
@@ -192,6 +192,6 @@ impl Controller {
     }
 }
 
-fn is_awaited(instance: &SupervisedInstance, kind: ExportKind) -> bool {
+fn is_awaited(instance: &SupervisedPlugin, kind: ExportKind) -> bool {
     instance.spec.plugin.kind == kind && instance.is_running()
 }

@@ -6,7 +6,7 @@ use crate::desired::{DesiredConnector, DesiredFinder, DesiredTopology, ResolvedP
 
 /// Identifies a strategy or connector across its restarts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum InstanceId {
+pub(crate) enum PluginId {
     Strategy(TopologyName),
     Finder(String),
     Connector(ConnectorId),
@@ -14,8 +14,8 @@ pub(crate) enum InstanceId {
 
 /// Everything that's needed to start an instance.
 #[derive(Debug)]
-pub(crate) struct InstanceSpec {
-    pub(crate) id: InstanceId,
+pub(crate) struct PluginSpec {
+    pub(crate) id: PluginId,
     pub(crate) plugin: ResolvedPlugin,
     /// The topologies that use it.
     pub(crate) topologies: Vec<TopologyName>,
@@ -51,11 +51,11 @@ impl Lists {
     }
 }
 
-impl InstanceSpec {
+impl PluginSpec {
     /// Returns a topology's strategy, if it has one.
     pub(crate) fn of_strategy(name: &TopologyName, topology: &DesiredTopology) -> Option<Self> {
         Some(Self {
-            id: InstanceId::Strategy(name.clone()),
+            id: PluginId::Strategy(name.clone()),
             plugin: topology.strategy.clone()?,
             topologies: vec![name.clone()],
             lists: Lists::of(topology),
@@ -64,7 +64,7 @@ impl InstanceSpec {
 
     pub(crate) fn of_finder(name: &str, finder: &DesiredFinder) -> Self {
         Self {
-            id: InstanceId::Finder(name.to_owned()),
+            id: PluginId::Finder(name.to_owned()),
             plugin: finder.strategy.clone(),
             topologies: Vec::new(),
             lists: Lists::Unlimited,
@@ -73,7 +73,7 @@ impl InstanceSpec {
 
     pub(crate) fn of_connector(id: ConnectorId, connector: &DesiredConnector) -> Self {
         Self {
-            id: InstanceId::Connector(id),
+            id: PluginId::Connector(id),
             plugin: connector.plugin.clone(),
             topologies: connector.topologies.clone(),
             lists: Lists::Unlimited,
@@ -83,9 +83,9 @@ impl InstanceSpec {
     /// Returns the name for logs and threads.
     pub(crate) fn label(&self) -> String {
         match &self.id {
-            InstanceId::Strategy(topology) => topology.to_string(),
-            InstanceId::Finder(name) => format!("service {name}"),
-            InstanceId::Connector(_) => format!("connector {}", self.plugin.name),
+            PluginId::Strategy(topology) => topology.to_string(),
+            PluginId::Finder(name) => format!("service {name}"),
+            PluginId::Connector(_) => format!("connector {}", self.plugin.name),
         }
     }
 }

@@ -30,7 +30,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Obstacle};
+use cluster_core::{DisconnectObstacle, Liveness, NodeName};
 use tracing::debug;
 
 use self::{gate::Gate, participants::Participants, poll::Poll, roster::Roster, vote::Vote};
@@ -162,7 +162,7 @@ impl Guard {
 
     /// Returns the connected nodes that would prevent a closing now, in the order of their names.
     #[must_use]
-    pub fn obstacles(&self, detector: &Detector) -> Vec<Obstacle> {
+    pub fn obstacles(&self, detector: &Detector) -> Vec<DisconnectObstacle> {
         let obstacle = |name| {
             let id = NodeId::of(name);
             participants::obstacle(name, detector.peers().get(id), &self.roster, self.vote.is_kept(id))

@@ -9,7 +9,7 @@ const PROBATION: Duration = Duration::from_secs(10);
 
 /// What an instance has shown since it was configured. Restarting it changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fitness {
+pub(crate) enum ProofOfRunning {
     /// It hasn't shown anything yet.
     Unknown,
     /// It has broken down, and shown nothing since.
@@ -29,7 +29,7 @@ pub(crate) enum Sign {
     Breakdown,
 }
 
-impl Fitness {
+impl ProofOfRunning {
     pub(crate) fn after(self, sign: Sign, now: Instant) -> Self {
         match (self, sign) {
             (_, Sign::Breakdown) => Self::Broken,
@@ -56,10 +56,10 @@ mod tests {
     fn after_a_breakdown_a_plugin_has_to_work_or_stay_alive_for_10_s() {
         let now = clock::now().instant;
         let later = |seconds| now + Duration::from_secs(seconds);
-        assert!(!Fitness::Unknown.runs(later(60)));
-        assert!(Fitness::Unknown.after(Sign::Activity, now).runs(now));
+        assert!(!ProofOfRunning::Unknown.runs(later(60)));
+        assert!(ProofOfRunning::Unknown.after(Sign::Activity, now).runs(now));
 
-        let restarted = Fitness::Unknown.after(Sign::Breakdown, now).after(Sign::Activity, now);
+        let restarted = ProofOfRunning::Unknown.after(Sign::Breakdown, now).after(Sign::Activity, now);
         assert_eq!([9, 10].map(|seconds| restarted.runs(later(seconds))), [false, true]);
         assert!(restarted.after(Sign::Work, later(1)).runs(later(1)));
         assert!(!restarted.after(Sign::Breakdown, later(1)).runs(later(60)));

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Obstacle};
+use cluster_core::{DisconnectObstacle, Liveness, NodeName};
 
 use super::roster::Roster;
 use crate::{peer::Peer, peers::Peers};
@@ -84,7 +84,7 @@ pub(super) fn obstacle(
     peer: Option<&Peer>,
     roster: &Roster,
     is_kept: bool,
-) -> Option<Obstacle> {
+) -> Option<DisconnectObstacle> {
     let (code, reason, help) = match peer.and_then(|peer| Some((peer.liveness()?, peer))) {
         None | Some((Liveness::Unanswered, _)) => (
             "unanswered",
@@ -108,5 +108,5 @@ pub(super) fn obstacle(
         }
         Some(_) => return None,
     };
-    Some(Obstacle::new(name.clone(), code, reason, help))
+    Some(DisconnectObstacle::new(name.clone(), code, reason, help))
 }

@@ -15,10 +15,10 @@ use cluster_types::{
 };
 use tracing::{level_filters::LevelFilter, warn};
 
-use super::{callbacks::InstanceCallbacks, context::Context, pacer::Pacer, spec::InstanceSpec};
+use super::{callbacks::PluginCallbacks, context::Context, pacer::Pacer, spec::PluginSpec};
 use crate::{
     desired::ResolvedPlugin,
-    fitness::Fitness,
+    proof_of_running::ProofOfRunning,
     restart::{ExitReason, RestartDecision, RestartPolicy, RestartTracker},
 };
 
@@ -27,14 +27,14 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 
 /// A strategy or connector that is restarted when it exits.
 #[derive(Debug)]
-pub(crate) struct SupervisedInstance {
-    pub(crate) spec: InstanceSpec,
+pub(crate) struct SupervisedPlugin {
+    pub(crate) spec: PluginSpec,
     pub(crate) restarts: RestartTracker,
-    pub(crate) fitness: Fitness,
+    pub(crate) proof_of_running: ProofOfRunning,
     pub(super) pacer: Pacer,
     /// The sum of its topologies' `members_max`, which its limits grow with.
     members_max: usize,
-    state: InstanceState,
+    state: PluginState,
     /// The serial number of the current start.
     start: u64,
     /// Stopped or replaced plugin instances whose threads or processes haven't exited yet.
@@ -42,11 +42,11 @@ pub(crate) struct SupervisedInstance {
 }
 
 #[derive(Debug)]
-enum InstanceState {
+enum PluginState {
     /// Not running, because it's new or is waiting to be restarted. It starts at `due`.
     Waiting { due: Instant },
     /// The plugin is running, and the controller handles its events.
-    Running { plugin: InstanceHandle, callbacks: Arc<InstanceCallbacks> },
+    Running { plugin: InstanceHandle, callbacks: Arc<PluginCallbacks> },
     /// The plugin has been asked to stop so that it can be replaced, and only its exit still matters. The
     /// replacement starts then, or at `until` at the latest.
     Stopping { plugin: InstanceHandle, until: Instant },
@@ -55,17 +55,17 @@ enum InstanceState {
     Ended { given_up: bool },
 }
 
-impl SupervisedInstance {
+impl SupervisedPlugin {
     /// Creates an instance that is due to start.
-    pub(crate) fn new(spec: InstanceSpec, policy: RestartPolicy, now: Instant) -> Self {
+    pub(crate) fn new(spec: PluginSpec, policy: RestartPolicy, now: Instant) -> Self {
         let restarts = RestartTracker::new(policy, now);
         Self {
             spec,
             restarts,
-            fitness: Fitness::Unknown,
+            proof_of_running: ProofOfRunning::Unknown,
             pacer: Pacer::new(now),
             members_max: 0,
-            state: InstanceState::Waiting { due: now },
+            state: PluginState::Waiting { due: now },
             start: 0,
             ending: Vec::new(),
         }
@@ -74,9 +74,9 @@ impl SupervisedInstance {
     /// Returns when the instance is next due to start.
     pub(crate) fn due(&self) -> Option<Instant> {
         match self.state {
-            InstanceState::Waiting { due } => Some(due),
-            InstanceState::Stopping { until, .. } => Some(until),
-            InstanceState::Running { .. } | InstanceState::Ended { .. } => None,
+            PluginState::Waiting { due } => Some(due),
+            PluginState::Stopping { until, .. } => Some(until),
+            PluginState::Running { .. } | PluginState::Ended { .. } => None,
         }
     }
 
@@ -92,32 +92,32 @@ impl SupervisedInstance {
 
     /// Whether the plugin still runs, even if it is stopping.
     pub(crate) fn is_running(&self) -> bool {
-        matches!(self.state, InstanceState::Running { .. } | InstanceState::Stopping { .. })
+        matches!(self.state, PluginState::Running { .. } | PluginState::Stopping { .. })
     }
 
     /// Whether the instance has failed, and its policy allows no further restart.
     pub(crate) fn has_given_up(&self) -> bool {
-        matches!(self.state, InstanceState::Ended { given_up: true })
+        matches!(self.state, PluginState::Ended { given_up: true })
     }
 
     /// Returns the plugin's instance and its callbacks, while it runs.
-    pub(crate) fn running(&self) -> Option<(&InstanceHandle, &InstanceCallbacks)> {
-        let InstanceState::Running { plugin, callbacks } = &self.state else { return None };
+    pub(crate) fn running(&self) -> Option<(&InstanceHandle, &PluginCallbacks)> {
+        let PluginState::Running { plugin, callbacks } = &self.state else { return None };
         Some((plugin, callbacks))
     }
 
     /// Starts the plugin. `start` is a serial number that no other start has.
     pub(crate) fn start(&mut self, ctx: &Context, start: u64, now: Instant) -> Result<(), ExitReason> {
-        if matches!(self.state, InstanceState::Stopping { .. }) {
+        if matches!(self.state, PluginState::Stopping { .. }) {
             warn!(instance = self.spec.label(), "instance did not stop in time; starting its replacement");
         }
 
-        self.replace_state(InstanceState::Waiting { due: now });
+        self.replace_state(PluginState::Waiting { due: now });
         self.start = start;
         self.restarts.started(now);
         self.pacer = Pacer::new(now);
 
-        let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.members_max, self.start, ctx));
+        let callbacks = Arc::new(PluginCallbacks::new(&self.spec, self.members_max, self.start, ctx));
         let ResolvedPlugin { kind, name, config, handle, .. } = &self.spec.plugin;
         let mut args = InstanceArgs::new(*kind, name, config.clone(), &self.spec.label());
         args.local = ctx.locals.anchor().local().clone();
@@ -131,7 +131,7 @@ impl SupervisedInstance {
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
 
-        self.state = InstanceState::Running { plugin, callbacks };
+        self.state = PluginState::Running { plugin, callbacks };
         Ok(())
     }
 
@@ -139,9 +139,9 @@ impl SupervisedInstance {
     pub(crate) fn on_exit(&mut self, exit: &ExitReason, now: Instant, random: f64) -> RestartDecision {
         let decision = self.restarts.on_exit(exit, now, random);
         let state = match decision {
-            RestartDecision::RestartAt(due) => InstanceState::Waiting { due },
-            RestartDecision::Done => InstanceState::Ended { given_up: false },
-            RestartDecision::GiveUp(_) => InstanceState::Ended { given_up: true },
+            RestartDecision::RestartAt(due) => PluginState::Waiting { due },
+            RestartDecision::Done => PluginState::Ended { given_up: false },
+            RestartDecision::GiveUp(_) => PluginState::Ended { given_up: true },
         };
         self.replace_state(state);
         decision
@@ -158,35 +158,35 @@ impl SupervisedInstance {
 
     /// Stops waiting for the plugin to exit.
     pub(crate) fn detach(&mut self) {
-        self.replace_state(InstanceState::Ended { given_up: false });
+        self.replace_state(PluginState::Ended { given_up: false });
     }
 
     /// Replaces the instance with another, which starts once this one has exited.
-    pub(crate) fn replace(&mut self, spec: InstanceSpec, policy: RestartPolicy, now: Instant) {
+    pub(crate) fn replace(&mut self, spec: PluginSpec, policy: RestartPolicy, now: Instant) {
         self.spec = spec;
         self.restarts = RestartTracker::new(policy, now);
-        self.fitness = Fitness::Unknown;
+        self.proof_of_running = ProofOfRunning::Unknown;
         self.pacer = Pacer::new(now);
 
-        self.state = match std::mem::replace(&mut self.state, InstanceState::Waiting { due: now }) {
-            InstanceState::Running { plugin, .. } => {
+        self.state = match std::mem::replace(&mut self.state, PluginState::Waiting { due: now }) {
+            PluginState::Running { plugin, .. } => {
                 plugin.stop(StopReason::Restart, STOP_MAX);
-                InstanceState::Stopping { plugin, until: now + STOP_MAX }
+                PluginState::Stopping { plugin, until: now + STOP_MAX }
             }
-            stopping @ InstanceState::Stopping { .. } => stopping,
-            _ => InstanceState::Waiting { due: now },
+            stopping @ PluginState::Stopping { .. } => stopping,
+            _ => PluginState::Waiting { due: now },
         };
     }
 
     /// Handles the exit of the plugin that is being replaced.
     pub(crate) fn on_replaced_exit(&mut self, now: Instant) {
-        self.replace_state(InstanceState::Waiting { due: now });
+        self.replace_state(PluginState::Waiting { due: now });
     }
 
     /// Changes the topologies that use the instance, without a restart.
     pub(crate) fn set_topologies(&mut self, topologies: &[TopologyName]) {
         topologies.clone_into(&mut self.spec.topologies);
-        if let InstanceState::Running { callbacks, .. } = &self.state {
+        if let PluginState::Running { callbacks, .. } = &self.state {
             callbacks.set_topologies(topologies);
         }
     }
@@ -199,10 +199,10 @@ impl SupervisedInstance {
         }
     }
 
-    fn replace_state(&mut self, state: InstanceState) {
+    fn replace_state(&mut self, state: PluginState) {
         let mut ending = std::mem::take(&mut self.ending);
         let previous = std::mem::replace(&mut self.state, state);
-        if let InstanceState::Running { plugin, .. } | InstanceState::Stopping { plugin, .. } = previous {
+        if let PluginState::Running { plugin, .. } | PluginState::Stopping { plugin, .. } = previous {
             ending.push(plugin);
         }
 

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, Obstacle, Reason, membership::Effect};
+use cluster_core::{DisconnectObstacle, NodeName, Reason, membership::Effect};
 use cluster_detector::{GuardOutput, Protocol};
 use tracing::{info, warn};
 
@@ -20,7 +20,7 @@ use crate::controller::output::DetectorOutput;
 
 /// The share of a dial's deadline that it may spend waiting for permission. The rest is for connecting.
 const WAIT_SHARE: f64 = 0.4;
-/// How long a node must be an [`Obstacle`] to closing connections before we warn. Every node that starts or
+/// How long a node must be an [`DisconnectObstacle`] to closing connections before we warn. Every node that starts or
 /// stops is briefly one.
 const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
@@ -57,7 +57,7 @@ impl GuardedDials {
         let (Some(guard), Some(detector)) = (protocol.guard(), protocol.detector()) else { return };
         let earlier = std::mem::take(&mut self.obstacles);
         let mut lines = BTreeMap::<_, Vec<String>>::new();
-        for Obstacle { node, reason, help, .. } in guard.obstacles(detector) {
+        for DisconnectObstacle { node, reason, help, .. } in guard.obstacles(detector) {
             let mut warn_at = earlier.get(&node).copied().unwrap_or(Some(now + OBSTACLE_TIME_MIN));
             if warn_at.take_if(|at| *at <= now).is_some() {
                 lines.entry((reason, help)).or_default().push(node.to_string());
