@@ -52,7 +52,7 @@ peers_of(Node) ->
 
 
 %% Closes connections. If a node returns now, it reports the first closing to the nodes that still listen to it. So
-%% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which hung in tests with OTP 29.0.1.
+%% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which can hang in OTP 29.0.1.
 -spec close([node()]) -> ok.
 close(Nodes) ->
     %% If a peer closes first, `global` forwards its report over these connections, and TCP may still deliver it.

@@ -104,7 +104,7 @@ pub struct SavedEvidence {
     /// That hold's name, so that it can follow the node to another port. Releases before 0.4 didn't save it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_name: Option<Arc<str>>,
-    /// Whether the daemon stores that hold elsewhere. If not, this is its only record, as it is in release 0.1.
+    /// Whether the daemon stores that hold elsewhere. If not, this is its only record.
     #[serde(skip_serializing_if = "crate::members::json::is_default")]
     pub hold_is_stored: bool,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.

@@ -58,7 +58,7 @@ pub(super) enum HeaderState {
     Current,
     /// It's from before a crash or a reboot, so no event may follow it.
     Outdated,
-    /// That of a patch does. The previous release skips such a line, and would continue the wrong epoch after a clean
+    /// That of a patch does. A release that knows no patches skips such a line, and would continue the wrong epoch after a clean
     /// stop. So only a file that replaces this one can get the mark.
     Patched,
 }

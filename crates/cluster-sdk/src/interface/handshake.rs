@@ -9,7 +9,7 @@ pub const TARGET: &str = env!("CLUSTER_SDK_TARGET");
 pub const MAGIC: [u8; 16] = *b"libcluster-rs\0\x01\n";
 /// The ABI's major version. The host refuses plugins with a different one.
 ///
-/// It also appears in [`SYMBOL_PREFIX`]. Version 1 went through several layouts and was never released.
+/// It also appears in [`SYMBOL_PREFIX`].
 pub const ABI_MAJOR: u32 = 2;
 /// The ABI's minor version. Plugins with a different one still load.
 pub const ABI_MINOR: u32 = 1;
