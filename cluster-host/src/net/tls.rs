@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use cluster_sdk::decode_lines;
+use cluster_sdk::{decode_lines, tls::parse_certificates};
 use parking_lot::{Mutex, MutexGuard};
 use rustls::{
     RootCertStore, ServerConfig,
@@ -125,10 +125,7 @@ pub(super) fn roots(file: CredentialFile<'_>) -> Result<RootCertStore, Credentia
 pub(super) fn certificates(
     file: CredentialFile<'_>,
 ) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
-    let text = decode_lines(&file.read_public()?);
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let certificates = certificates.map_err(|_quotes_the_file| file.error("is not PEM"))?;
-    if certificates.is_empty() { Err(file.error("contains no certificate")) } else { Ok(certificates) }
+    parse_certificates(&file.read_public()?).map_err(|error| file.error(error))
 }
 
 /// Reads a private key from a file.

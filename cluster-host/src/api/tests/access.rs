@@ -303,7 +303,7 @@ fn incomplete_access_rules_are_rejected_with_a_reason() {
         cannot listen on 0.0.0.0:0: api.tls.key: other users can read or write it (mode 0444); set the mode 0400 or 0440
         cannot listen on 0.0.0.0:0: api.tls.certificate: does not match the key: keys may not be consistent: KeyMismatch
         cannot listen on 0.0.0.0:0: api.tls.key: contains no private key without a password, in PEM format
-        cannot listen on 0.0.0.0:0: api.tls.certificate: contains no certificate
+        cannot listen on 0.0.0.0:0: api.tls.certificate: contains no PEM certificate
         cannot listen on 0.0.0.0:0: api.tls.client_ca: cannot read the file: No such file or directory (os error 2)
         cannot listen on 0.0.0.0:0: api.tls.client_ca: every user can write it; fix that with chmod o-w
         it listens

@@ -79,6 +79,18 @@ pub enum TlsError {
     Rustls(#[from] rustls::Error),
 }
 
+/// Why a file has no certificates. The message is meant to follow the file's name, and never quotes its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PemError {
+    /// A section can't be parsed.
+    #[error("is not valid PEM")]
+    Malformed,
+    /// None of its sections is a certificate.
+    #[error("contains no PEM certificate")]
+    NoCertificate,
+}
+
 /// The contents of the TLS files. They are reread for each connection, so a renewed certificate is picked
 /// up without a restart.
 #[derive(Clone, PartialEq, Eq)]
@@ -170,6 +182,20 @@ impl TlsFiles {
             return Err(cert.error(format_args!("and {} cannot be used together: {err}", key.name)));
         }
         Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client))))
+    }
+}
+
+/// Returns the certificates in a PEM file's content, however an editor has saved it.
+///
+/// # Errors
+/// Fails unless there is at least one.
+pub fn parse_certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let text = crate::decode_lines(content);
+    match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(certificates) if certificates.is_empty() => Err(PemError::NoCertificate),
+        Ok(certificates) => Ok(certificates),
+        // The parser's errors quote a malformed line, which is a whole key if the file has lost its line breaks.
+        Err(_quotes_the_file) => Err(PemError::Malformed),
     }
 }
 
@@ -294,15 +320,7 @@ impl PemFile {
     }
 
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let certificates = CertificateDer::pem_slice_iter(&self.content).collect::<Result<Vec<_>, _>>();
-        // The parser's errors quote a malformed line, which is a whole key if the file has lost its line breaks.
-        let certificates =
-            certificates.map_err(|_quotes_the_file| self.invalid(&"a section is malformed"))?;
-        if certificates.is_empty() {
-            Err(self.invalid(&"it contains no certificate"))
-        } else {
-            Ok(certificates)
-        }
+        parse_certificates(&self.content).map_err(|error| self.error(error))
     }
 
     fn invalid(&self, reason: &dyn fmt::Display) -> TlsError {

@@ -71,7 +71,7 @@ async fn errors_name_an_invalid_file_without_its_content() {
     for (file, reason) in [
         ("/does/not/exist", "cannot be read: No such file or directory (os error 2)"),
         ("/dev/null", "is not a regular file"),
-        (&junk, "is not a valid PEM file for this option: it contains no certificate"),
+        (&junk, "contains no PEM certificate"),
     ] {
         let err = get(&server, json!({ "ca_file": file })).await.unwrap_err();
         assert_eq!(err.to_string(), format!("GET {}: the CA file {reason}", server.url("/")));

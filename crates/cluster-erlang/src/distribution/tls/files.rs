@@ -6,8 +6,9 @@ use std::path::Path;
 
 use cluster_sdk::{
     Result,
-    anyhow::{Context as _, bail, ensure},
+    anyhow::{Context as _, anyhow, bail},
     decode_lines,
+    tls::parse_certificates,
 };
 use rustls::{
     RootCertStore,
@@ -36,11 +37,7 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities> {
 
 /// Reads the certificates in the file that `option` names.
 pub(super) fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let pem = read(option, path)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let certificates = certificates.ok().with_context(|| format!("{option} is not valid PEM"))?;
-    ensure!(!certificates.is_empty(), "{option} contains no PEM certificate");
-    Ok(certificates)
+    parse_certificates(&read(option, path)?).map_err(|error| anyhow!("{option} {error}"))
 }
 
 /// Reads the private key in the file that `option` names.
