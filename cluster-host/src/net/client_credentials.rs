@@ -7,6 +7,7 @@ use std::{
 
 use cluster_client::{Address, Client, Instance};
 use rustls::ClientConfig;
+use rustls_platform_verifier::BuilderVerifierExt as _;
 
 use super::{
     CredentialFileError,
@@ -15,10 +16,6 @@ use super::{
     host_and_port, is_loopback_host,
     tls::{certificates, private_key, roots},
 };
-
-/// Where systems keep their CA certificates.
-const SYSTEM_CAS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// The files given by `--token-file`, `--ca`, `--cert` and `--key`.
 #[derive(Debug, Clone, Default)]
@@ -61,18 +58,17 @@ impl CredentialFiles {
     }
 
     fn tls(&self) -> Result<ClientConfig, CredentialFileError> {
-        let system = || SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists());
-        let Some(ca) = self.ca.as_deref().or_else(system) else {
-            let missing = CredentialFile::new("--ca", SYSTEM_CAS[0].as_ref());
-            return Err(missing.error("this system has no CA certificates, so name those of the daemon"));
-        };
-        let ca = CredentialFile::new("--ca", ca);
-
+        let ca = CredentialFile::new("--ca", self.ca.as_deref().unwrap_or(Path::new("")));
         let provider = cluster_sdk::tls::provider().map_err(|error| ca.error(error))?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|error| ca.error(error))?
-            .with_root_certificates(roots(ca)?);
+            .map_err(|error| ca.error(error))?;
+        let builder = if self.ca.is_some() {
+            builder.with_root_certificates(roots(ca)?)
+        } else {
+            let why = "this system has no CA certificates, so name those of the daemon";
+            builder.with_platform_verifier().map_err(|_none_found| ca.error(why))?
+        };
         let Some((certificate, key)) = &self.certificate else { return Ok(builder.with_no_client_auth()) };
 
         let certificate = CredentialFile::new("--cert", certificate);

@@ -90,6 +90,10 @@ fn commands_work_over_tls_with_a_token() {
     assert_eq!((code, errors.contains("the token is invalid")), (Some(2), true), "{errors}");
     let (code, _, errors) = run(&alice, "members", &["--api", &url, "--token-file", &token]);
     assert_eq!((code, errors.contains("UnknownIssuer")), (Some(3), true), "{errors}");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
+    command.args(["members", "--api", &url, "--token-file", &token]).env("SSL_CERT_FILE", &ca);
+    let (code, _, errors) = outcome(&command.output().unwrap());
+    assert_eq!(code, Some(0), "{errors}");
     let (code, _, errors) = run(&alice, "reload", &all);
     assert_eq!((code, errors.contains("allow_writes")), (Some(2), true), "{errors}");
     assert!(!alice.log().contains(TOKEN));
