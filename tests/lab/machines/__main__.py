@@ -222,11 +222,16 @@ def upgrade_package(machines):
     machine.write(f"{DROP_INS}/typo.toml", "prot = 8081\n")
     machine.run(f"""
         cp {CONFIG} good.toml
+        sed -i '1i reload.watch = false' {CONFIG}
         sed -i 's,^secret = .*,secret.file = "/run/credentials/cluster-host.service/secret",' {CONFIG}
         systemctl daemon-reload
         systemctl restart cluster-host
     """)
     machine.wait_for("cluster-host ready --instance job")
+    is_restarted, output = restarts()
+    assert is_restarted, output
+
+    machine.run(f"sed -i 's,/run/credentials/cluster-host.service,${{CREDENTIALS_DIRECTORY}},' {CONFIG}")
     is_restarted, output = restarts()
     assert is_restarted, output
 
@@ -236,7 +241,7 @@ def upgrade_package(machines):
 
     # This is how 0.3 leaves a running service with a bad file: without saved options.
     machine.write(f"{DROP_INS}/job.toml", "prot = 8090\n")
-    machine.run("cluster-host reload || true; rm /var/lib/cluster-host/*/services*")
+    machine.run("rm /var/lib/cluster-host/*/services*")
     is_restarted, output = restarts()
     assert not is_restarted and "job.toml:1: prot" in output and "typo" not in output, output
 
