@@ -38,7 +38,7 @@ pub(crate) struct Config {
     pub(crate) written_secret: WrittenSecret,
     /// Daemons to join through. Short for `seeds` in `[topologies.default]`.
     pub(crate) seeds: Option<Vec<String>>,
-    /// Attributes for all of this machine's nodes and services, such as its zone. Their own ones take precedence.
+    /// Attributes for all of this machine's nodes and services, such as its zone. A table's own take precedence, but a source's don't.
     #[serde(default)]
     pub(crate) attributes: BTreeMap<String, String>,
     /// The daemon's own node. Without one, and without services, the daemon is a watcher.

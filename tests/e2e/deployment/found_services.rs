@@ -135,6 +135,29 @@ fn the_last_list_and_its_drains_outlast_a_failing_source_and_a_restart() {
 }
 
 #[test]
+fn a_drain_outlasts_a_bad_entry_and_a_new_name_for_the_table() {
+    let machine = Machine::start(HTTP);
+    let (_server, port) = application(200);
+    machine.report(&[entry("web-1", port)]);
+    machine.host.wait_up(&[DAEMON, ONE]);
+    run(&machine.host, "drain --instance web-1", 0);
+
+    machine.report(&[with(entry("web-1", port), &[("roles", "primary")])]);
+    machine.wait_status("it keeps its last good ones");
+    machine.report(&[with(entry("web-1", port), &[("version", "2")])]);
+    machine.host.wait_for("the repair", || {
+        (member(&machine.host, ONE)["attributes"]["version"] == "2").then_some(())
+    });
+
+    let config = fs::read_to_string(machine.host.config_file()).unwrap();
+    write_file(&machine.host.config_file(), &config.replace("services.found", "services.renamed"));
+    run(&machine.host, "reload", 0);
+    assert_eq!(machine.host.get("/v1/daemon")["found_by"]["web-1"], "renamed");
+    assert_eq!(member(&machine.host, ONE)["state"], "leaving");
+    assert_eq!(machine.host.view().events_of("node_left", ONE).count(), 0);
+}
+
+#[test]
 fn another_port_is_a_new_instance_that_keeps_the_hold_but_not_the_drain() {
     let machine = Machine::start(HTTP);
     let servers = [200, 200, 200, 503].map(application);

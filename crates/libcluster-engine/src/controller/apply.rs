@@ -47,7 +47,7 @@ impl Controller {
 
     /// Applies a state that has been validated. `holders` are the nodes until now, whose holds have to stay with them.
     pub(super) fn apply(&mut self, desired: &DesiredState, holders: &[Holder], now: Now) {
-        self.finders.configure(&desired.finders, now.instant);
+        self.configure_finders(desired, now);
         let desired = &self.with_found(desired.clone());
         let previous = std::mem::replace(&mut self.active.desired, desired.clone());
 

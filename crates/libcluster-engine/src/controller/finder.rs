@@ -80,6 +80,14 @@ impl Finders {
         }
     }
 
+    /// Hands a finder's list on to the same one under another name.
+    pub(super) fn rename(&mut self, old: &str, new: &str) {
+        if let Some(mut finder) = self.0.remove(old) {
+            finder.list.finder = new.into();
+            self.0.insert(new.to_owned(), finder);
+        }
+    }
+
     /// Lists a service from before the daemon restarted, if its finder still exists.
     pub(super) fn restore(&mut self, Found { finder, part, node }: &Found) {
         if let Some(finder) = self.get_mut(finder) {
@@ -106,15 +114,21 @@ impl Finders {
         let mut skipped = Subjects::new();
         for Listed { found, service } in queue {
             let key = LocalKey::of_found(found);
-            let granted = service.clone().and_then(|service| {
+            let subject = format!("{}/{}", found.finder, found.node.name().basename());
+            let service = service.clone().or_else(|reason| {
+                let kept = last_good(found, running).ok_or_else(|| reason.clone())?;
+                let reason = reason.map_message(|why| {
+                    format!("only its new options, so it keeps its last good ones: {why}")
+                });
+                skipped.insert(subject.clone(), Some(reason));
+                Ok(kept)
+            });
+            let granted = service.and_then(|service| {
                 claims.grant(&key, service.claims()).map(|()| service).map_err(|clash| explain(&clash))
             });
             match granted {
                 Ok(service) => drop(locals.insert(key, service)),
-                Err(reason) => {
-                    skipped
-                        .insert(format!("{}/{}", found.finder, found.node.name().basename()), Some(reason));
-                }
+                Err(reason) => drop(skipped.insert(subject, Some(reason))),
             }
         }
 
@@ -217,8 +231,18 @@ impl Finder {
 
 /// Whether the very same instance runs already.
 fn is_running(Listed { found, service }: &Listed, running: &Locals) -> bool {
-    let (Ok(service), Some(node)) = (service, running.get(&LocalKey::of_found(found))) else { return false };
+    let Ok(service) = service else { return last_good(found, running).is_some() };
+    let Some(node) = running.get(&LocalKey::of_found(found)) else { return false };
     node.addresses == service.addresses && node.found.as_ref().is_some_and(|it| it.finder == found.finder)
+}
+
+/// Returns the options that a node runs with, if its source still has it at the same addresses.
+fn last_good(found: &Arc<Found>, running: &Locals) -> Option<DesiredNode> {
+    let node = running.get(&LocalKey::of_found(found))?;
+    let before = node.found.as_ref()?;
+    let is_same = before.finder == found.finder && before.node.addresses().eq(found.node.addresses());
+    // The source's word on its readiness still counts.
+    is_same.then(|| DesiredNode { found: Some(Arc::clone(found)), ..node.clone() })
 }
 
 fn explain(clash: &Clash) -> Reason {

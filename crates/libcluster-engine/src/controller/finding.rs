@@ -11,6 +11,21 @@ use super::{
 use crate::{desired::DesiredState, restart::RestartPolicy, status::FinderStats};
 
 impl Controller {
+    /// Prepares the finders for a new state. One that has only been renamed keeps its services, and so their drains.
+    pub(super) fn configure_finders(&mut self, desired: &DesiredState, now: Now) {
+        let previous = &self.active.desired.finders;
+        let mut removed =
+            Vec::from_iter(previous.iter().filter(|(name, _)| !desired.finders.contains_key(*name)));
+        for (name, added) in desired.finders.iter().filter(|(name, _)| !previous.contains_key(*name)) {
+            if let Some(at) =
+                removed.iter().position(|(_, old)| old.strategy.has_same_options(&added.strategy))
+            {
+                self.finders.rename(removed.swap_remove(at).0, name);
+            }
+        }
+        self.finders.configure(&desired.finders, now.instant);
+    }
+
     /// Starts, restarts and stops the finders' strategies, after the active state has replaced the `previous` one.
     pub(super) fn apply_finders(&mut self, previous: &DesiredState, now: Now) {
         for name in previous.finders.keys() {

@@ -22,7 +22,8 @@ type Part = Option<Arc<str>>;
 
 #[derive(Debug)]
 pub(super) struct FoundList {
-    finder: Arc<str>,
+    /// A new name applies from the next template on.
+    pub(super) finder: Arc<str>,
     template: Arc<dyn ServiceTemplate>,
     nodes: BTreeMap<(NodeName, Part), Listed>,
     /// The parts that the running strategy has mentioned. Any other is left from its earlier options.
