@@ -36,15 +36,20 @@ groups:
             pod) and its log.
 
       # Nodes that list the same other machines, such as databases, only have the second hash in common. While members come
-      # and go all the time, as short jobs do, no two scrapes see the same ones.
+      # and go all the time, no two scrapes see the same ones. If those are only services, such as short jobs, the third hash
+      # still shows a split.
       - alert: ClusterSplit
         expr: >-
           max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_members_hash{job="cluster-host"})
           != min by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_members_hash{job="cluster-host"})
           unless max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_listed_hash{job="cluster-host"})
           == min by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_listed_hash{job="cluster-host"})
-          unless min by (cluster, exported_cluster, topology, exported_topology) (
+          unless (min by (cluster, exported_cluster, topology, exported_topology) (
           changes(cluster_topology_members_hash{job="cluster-host"}[5m])) > 2
+          unless (max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_daemons_hash{job="cluster-host"})
+          != min by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_daemons_hash{job="cluster-host"})
+          unless min by (cluster, exported_cluster, topology, exported_topology) (
+          changes(cluster_topology_daemons_hash{job="cluster-host"}[5m])) > 2))
         for: 3m
         labels:
           severity: critical
@@ -86,11 +91,11 @@ groups:
             Clients that ask for the role get no endpoint. Find out why the service hasn't failed over, or why the role's
             check fails. cluster-host members --service NAME lists the instances.
 
-      # A sharded service always has several holders, and may have one during a failover, so this goes by the usual number.
+      # A sharded service may have one holder during a failover, so that only counts if there weren't several before.
       - alert: ClusterRoleContested
         expr: >-
           role:cluster_service_role_holders:max > 1
-          and quantile_over_time(0.5, role:cluster_service_role_holders:max[6h]) == 1
+          and count_over_time((max_over_time(role:cluster_service_role_holders:max[3h]) == 1)[3h:1m]) >= 10
         for: 1m
         labels:
           severity: critical

@@ -239,15 +239,21 @@ tests:
       - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="none",role="leader"}'
         values: "1x30 0x30"
       - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="two",role="db",exported_role="primary"}'
-        values: "1x30 2x30"
+        values: "1x12 2x50"
+      - series: 'cluster_service_role_holders{job="cluster-host",instance="a",cluster="shop",service="starting",role="master"}'
+        values: "1x5 3x55"
     promql_expr_test:
       - expr: count by (alertname, service, role) (last_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 50m
         exp_samples:
           - { labels: '{alertname="ClusterRoleVacant",service="none",role="leader"}', value: 1 }
           - { labels: '{alertname="ClusterRoleContested",service="two",role="primary"}', value: 1 }
+      - expr: count(ALERTS{alertname="ClusterRoleContested",alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: "{}", value: 1 }
 
-  # Jobs come and go between any two scrapes. In the other cluster, one daemon no longer hears of them.
+  # Jobs come and go between any two scrapes. In the other clusters, one daemon no longer hears of them, or both sides of a split have their own.
   - interval: 1m
     input_series:
       - series: 'cluster_topology_members_hash{job="cluster-host",instance="a",cluster="busy",topology="lan"}'
@@ -258,11 +264,23 @@ tests:
         values: "7 7 100+1x20"
       - series: 'cluster_topology_members_hash{job="cluster-host",instance="d",cluster="split",topology="lan"}'
         values: "7 7 8x20"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="e",cluster="both",topology="lan"}'
+        values: "7 7 100+1x20"
+      - series: 'cluster_topology_members_hash{job="cluster-host",instance="f",cluster="both",topology="lan"}'
+        values: "7 7 200+1x20"
+      - series: 'cluster_topology_daemons_hash{job="cluster-host",instance="e",cluster="both",topology="lan"}'
+        values: "3 3 4x20"
+      - series: 'cluster_topology_daemons_hash{job="cluster-host",instance="f",cluster="both",topology="lan"}'
+        values: "3 3 5x20"
     promql_expr_test:
-      - expr: count by (cluster) (last_over_time(ALERTS{alertname="ClusterSplit",alertstate="firing"}[1h]))
+      - expr: count by (cluster) (last_over_time(ALERTS{alertname="ClusterSplit",alertstate="firing"}[5m]))
         eval_time: 20m
         exp_samples:
           - { labels: '{cluster="split"}', value: 1 }
+          - { labels: '{cluster="both"}', value: 1 }
+      - expr: count by (cluster) (last_over_time(ALERTS{alertname="ClusterSplit",alertstate="firing",cluster="busy"}[1h]))
+        eval_time: 20m
+        exp_samples: []
 
   # The target has the labels `node` and `state`. One of two services that are down is held.
   - interval: 1m

@@ -229,6 +229,7 @@ fn add_topology_members(
     let mut members = Vec::new();
     let mut hashes = Vec::new();
     let mut listed_hashes = Vec::new();
+    let mut daemons_hashes = Vec::new();
     for (name, hash) in topologies {
         for (state, count) in snapshot.members.census().topology(name).states.iter() {
             members.push(([("topology", name.as_str()), ("state", state.as_str())], float(count as u64)));
@@ -236,6 +237,7 @@ fn add_topology_members(
         let labels = [("cluster", cluster), ("topology", name.as_str())];
         hashes.push((labels, float(hash.members)));
         listed_hashes.push((labels, float(hash.listed)));
+        daemons_hashes.push((labels, float(hash.daemons)));
     }
     metrics.gauge(
         "cluster_topology_members",
@@ -251,6 +253,11 @@ fn add_topology_members(
         "cluster_topology_listed_hash",
         "Like the members hash, but without the local node unless the strategy lists it.",
         listed_hashes,
+    );
+    metrics.gauge(
+        "cluster_topology_daemons_hash",
+        "Like the members hash, but without the services of daemons.",
+        daemons_hashes,
     );
 }
 

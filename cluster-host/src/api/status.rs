@@ -6,6 +6,7 @@ mod causes;
 
 use std::{
     cell::LazyCell,
+    cmp::Reverse,
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -90,7 +91,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         .member_counts(states.map(|(state, count)| (state.to_string(), count)).collect())
         .services(services)
         .requested_services(requested_names)
-        .checks(checks.0)
+        .checks(checks.with_widest_cause_first())
         .build()
 }
 
@@ -126,6 +127,17 @@ pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {
 }
 
 impl Checks {
+    /// Returns the checks. Those that keep members from being up trade places, so that they are in order.
+    fn with_widest_cause_first(self) -> Vec<StatusCheck> {
+        let mut causes = Vec::from_iter(self.0.iter().filter(|check| check.affected > 0).cloned());
+        causes.sort_by_key(|cause| Reverse(cause.affected));
+        let mut causes = causes.into_iter();
+        self.0
+            .into_iter()
+            .filter_map(|check| if check.affected > 0 { causes.next() } else { Some(check) })
+            .collect()
+    }
+
     fn add(&mut self, check: Check) {
         self.add_for(None, check);
     }

@@ -290,16 +290,16 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
         return Selection::Daemon(None);
     }
     // The unnamed daemon is the first.
-    let mut statuses = BTreeSet::new();
+    let mut first_status = None;
     for daemon in Instance::all() {
         match Client::local(daemon.as_ref()).with_instance(name.clone()).holds().await {
             Ok(_) => return Selection::Service { daemon, service: name.clone() },
-            Err(error) => statuses.insert(error.status()),
-        };
+            Err(error) => first_status = first_status.or(Some(error.status())),
+        }
     }
 
-    // A daemon that doesn't answer may be the one that has the service.
-    let is_unknown = statuses == [Some(404)].into() && !has_socket && !system_file(Some(name)).exists();
+    // If the main daemon doesn't answer, it probably has the service.
+    let is_unknown = first_status == Some(Some(404)) && !has_socket && !system_file(Some(name)).exists();
     if is_unknown { Selection::Unknown(name.clone()) } else { named }
 }
 

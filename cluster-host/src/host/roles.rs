@@ -14,8 +14,8 @@ const LEADING_ROLES: [&str; 3] = ["leader", "master", "primary"];
 const INTERVAL: Duration = Duration::from_secs(1);
 /// For how many looks in a row a role may have too few or too many holders.
 const FAILOVER_LOOKS: u32 = 15;
-/// After this many looks, which take three hours, several holders are the new normal.
-const HABIT_LOOKS: i32 = 3 * 60 * 60;
+/// After this many looks, which take three hours, another number of holders is the new normal.
+const NEW_NORMAL_LOOKS: u32 = 3 * 60 * 60;
 
 const VACANT: ProblemKind = ProblemKind {
     label: "role_without_holder",
@@ -33,10 +33,20 @@ const CONTESTED: ProblemKind = ProblemKind {
 /// What the looks at one role have shown.
 #[derive(Debug, Default)]
 struct History {
-    /// The problem at the last look, and for how many looks it has lasted.
-    streak: Option<(&'static ProblemKind, u32)>,
-    /// How many more looks have seen one holder than several. A sharded service only has one during a failover.
-    habit: i32,
+    /// What the last look saw, and how many in a row have.
+    streak: (Holders, u32),
+    /// `One` or `Several`, once either has lasted. A sharded service only has one during a failover.
+    usual: Option<Holders>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Holders {
+    /// No instance is up, which has a warning of its own.
+    #[default]
+    ServiceDown,
+    None,
+    One,
+    Several,
 }
 
 /// Keeps the list of problems up to date, until the host stops.
@@ -48,7 +58,6 @@ pub(crate) async fn watch(host: HostHandle) {
         for (service, role) in leading_roles(&snapshot) {
             let subject = format!("{role} of {service}");
             let mut history = earlier.remove(&subject).unwrap_or_default();
-            // A service without any instance that is up has a warning of its own.
             let counts = snapshot.members.census().service(service).declared;
             let is_down = counts.total() > 0 && counts.of(MemberState::Up) == 0;
             history.look((!is_down).then(|| snapshot.role_holders(service, role)));
@@ -76,19 +85,28 @@ fn leading_roles(snapshot: &Snapshot) -> impl Iterator<Item = (&str, &str)> {
 impl History {
     /// Records the number of holders, which is `None` if the whole service is down.
     fn look(&mut self, holders: Option<usize>) {
-        let (step, problem) = match holders {
-            None => (0, None),
-            Some(0) => (0, Some(&VACANT)),
-            Some(1) => (1, None),
-            Some(_) => (-1, (self.habit > 0).then_some(&CONTESTED)),
+        let holders = match holders {
+            None => Holders::ServiceDown,
+            Some(0) => Holders::None,
+            Some(1) => Holders::One,
+            Some(_) => Holders::Several,
         };
-        self.habit = (self.habit + step).clamp(-HABIT_LOOKS, HABIT_LOOKS);
-        let looks = self.streak.filter(|(kind, _)| Some(*kind) == problem).map_or(0, |(_, looks)| looks);
-        self.streak = problem.map(|kind| (kind, looks.saturating_add(1)));
+        let looks = if self.streak.0 == holders { self.streak.1.saturating_add(1) } else { 1 };
+        self.streak = (holders, looks);
+
+        let needed = if self.usual.is_none() { FAILOVER_LOOKS } else { NEW_NORMAL_LOOKS };
+        if matches!(holders, Holders::One | Holders::Several) && looks >= needed {
+            self.usual = Some(holders);
+        }
     }
 
     fn problem(&self) -> Option<&'static ProblemKind> {
-        self.streak.filter(|(_, looks)| *looks > FAILOVER_LOOKS).map(|(kind, _)| kind)
+        match (self.streak, self.usual) {
+            ((_, ..=FAILOVER_LOOKS), _) => None,
+            ((Holders::None, _), _) => Some(&VACANT),
+            ((Holders::Several, _), Some(Holders::One)) => Some(&CONTESTED),
+            _ => None,
+        }
     }
 }
 
@@ -116,7 +134,7 @@ mod tests {
     #[test]
     fn several_holders_are_only_a_problem_where_one_was_usual() {
         assert_eq!(after(&[(1, 600), (2, 5)]), None);
-        assert_eq!(after(&[(1, 600), (2, 20)]), Some(CONTESTED.label));
+        assert_eq!(after(&[(1, 20), (2, 3_600)]), Some(CONTESTED.label));
         assert_eq!(after(&[(1, 600), (0, 5), (2, 20)]), Some(CONTESTED.label));
 
         // Shards start one after another, fail over, and are added.

@@ -40,13 +40,14 @@ const OUR_LABELS: [&str; 13] = [
 const DELAY: Duration = Duration::from_secs(10);
 
 /// Parts of the rules that would take too long, and their replacements.
-const SHORTCUTS: [(&str, &str); 7] = [
+const SHORTCUTS: [(&str, &str); 8] = [
     ("[5m]", "[15s]"),
     ("[10m]", "[5s]"),
     ("> 900", "> 5"),
     ("\"running\",exported_health=\"\"}[15m]", "\"running\",exported_health=\"\"}[5s]"),
     ("\"running\"}[15m]", "\"running\"}[5s]"),
     ("[15m:30s])[1h:30s]) >= 30", "[10s:1s])[3m:1s]) >= 10"),
+    ("[3h:1m]) >= 10", "[3m:1s]) >= 5"),
     ("> 8000", "> 500"),
 ];
 

@@ -22,6 +22,8 @@ pub(super) struct Hashes {
     pub(super) members: u64,
     /// Includes the local node only if the strategy lists or announces it.
     pub(super) listed: u64,
+    /// Like `members`, but without the daemons' services.
+    pub(super) daemons: u64,
 }
 
 #[derive(Debug)]
@@ -31,6 +33,7 @@ struct Known {
     /// Stands for the other names.
     connected_checksum: u64,
     with_local: u64,
+    daemons: u64,
     /// `None` if no other member is up.
     without_local: Option<u64>,
 }
@@ -59,7 +62,7 @@ impl MemberHashes {
                 // Two nodes that list each other must not agree just because neither reaches anyone.
                 known.without_local.unwrap_or_else(|| unreached_hash(snapshot, name))
             };
-            hashes.insert(name, Hashes { members: known.with_local, listed });
+            hashes.insert(name, Hashes { members: known.with_local, listed, daemons: known.daemons });
             all_known.insert(name.clone(), known);
         }
         hashes
@@ -69,11 +72,14 @@ impl MemberHashes {
 impl Known {
     fn new(snapshot: &Snapshot, topology: &TopologyName, local: Option<&NodeName>) -> Self {
         let connected = snapshot.members.reported_by(topology).filter(|it| it.is_connected_in(topology));
-        let others = Vec::from_iter(connected.map(|member| member.name.as_str()));
+        let connected = Vec::from_iter(connected);
+        let others = Vec::from_iter(connected.iter().map(|member| member.name.as_str()));
+        let daemons = connected.iter().filter(|it| it.daemon_node().is_none()).map(|it| it.name.as_str());
         Self {
             local: local.cloned(),
             connected_checksum: snapshot.members.census().topology(topology).connected_checksum,
             with_local: hash(others.iter().copied().chain(local.map(NodeName::as_str))),
+            daemons: hash(daemons.chain(local.map(NodeName::as_str))),
             without_local: (!others.is_empty()).then(|| hash(others.iter().copied())),
         }
     }

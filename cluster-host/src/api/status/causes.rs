@@ -23,25 +23,26 @@ const HELP: &str = "'cluster-host explain NODE' has the details";
 enum Cause<'a> {
     /// Their daemon doesn't answer. The phrases say how, for one daemon and for several.
     Daemon([&'static str; 2]),
-    Hold {
-        machine: String,
-        reason: &'a str,
-    },
+    /// A machine may well be off during its maintenance, which a phrase then says.
+    Hold { machine: String, reason: &'a str, silence: Option<&'static str> },
     /// Only the member is to blame, as far as we know.
-    Own {
-        state: MemberState,
-        reason: Option<&'a str>,
-    },
+    Own { state: MemberState, reason: Option<&'a str> },
 }
 
 /// Returns a warning for each cause, with the number of its members. The widest comes first, and then the earliest.
 pub(super) fn explain(mut members: Vec<&Arc<Member>>) -> Vec<(Check, usize)> {
     members.sort_by_key(|member| member.since);
     let with_services = BTreeSet::from_iter(members.iter().filter_map(|member| member.daemon_node()));
+    let held = BTreeSet::from_iter(
+        members.iter().filter(|member| member.hold().is_some()).map(|it| it.name.clone()),
+    );
     let mut groups = HashMap::<_, Vec<&Member>>::new();
     for member in members {
-        let has_services = with_services.contains(&daemon_of(member));
-        groups.entry(Cause::of(member, has_services)).or_default().push(member);
+        let daemon = daemon_of(member);
+        groups
+            .entry(Cause::of(member, with_services.contains(&daemon), held.contains(&daemon)))
+            .or_default()
+            .push(member);
     }
 
     let mut groups = Vec::from_iter(groups);
@@ -63,8 +64,8 @@ pub(super) fn explain(mut members: Vec<&Arc<Member>>) -> Vec<(Check, usize)> {
 }
 
 impl<'a> Cause<'a> {
-    /// `has_services` says whether the member's daemon runs more than its own node.
-    fn of(member: &'a Member, has_services: bool) -> Self {
+    /// `has_services` says whether the member's daemon runs more than its own node, and `is_held` whether that node is held.
+    fn of(member: &'a Member, has_services: bool, is_held: bool) -> Self {
         let silence = match member.reason_code() {
             Some(ReasonCode::Stopped) => Some(["has exited", "have exited"]),
             Some(ReasonCode::Unreachable) => Some(["can't be reached"; 2]),
@@ -72,8 +73,12 @@ impl<'a> Cause<'a> {
             _ => None,
         };
         match (silence, member.hold()) {
+            (_, Some(reason)) if silence.is_none() || is_held => Self::Hold {
+                machine: daemon_of(member).host().to_owned(),
+                reason,
+                silence: silence.map(|[phrase, _]| phrase),
+            },
             (Some(phrases), _) if has_services => Self::Daemon(phrases),
-            (None, Some(reason)) => Self::Hold { machine: daemon_of(member).host().to_owned(), reason },
             _ => {
                 let of_topologies = || member.topologies.iter().find_map(|topology| topology.reason.as_ref());
                 Self::Own {
@@ -99,18 +104,23 @@ impl<'a> Cause<'a> {
                 format!("the {daemons} on {} {phrase}, so {their} {number} {verb} down", few(machines))
             }
             // Only the machine's hold covers the daemon's stand-in.
-            (Self::Hold { machine, reason }, _) if services.len() < members.len() => {
+            (Self::Hold { machine, reason, .. }, _) if services.len() < members.len() => {
                 format!("the machine {machine} is held for maintenance: {reason}")
             }
             (Self::Hold { reason, .. }, [only]) => format!("{} is held for maintenance: {reason}", only.name),
-            (Self::Hold { machine, reason }, _) => {
+            (Self::Hold { machine, reason, .. }, _) => {
                 format!("{number} on {machine} are held for maintenance: {reason}")
             }
             (Self::Own { state, reason }, _) => {
                 format!("not up: {} ({state}{})", names(members), prefixed(": ", *reason))
             }
         };
-        Check::warn(CHECK, details, HELP)
+        match self {
+            Self::Hold { silence: Some(phrase), .. } => {
+                Check::warn(CHECK, format!("{details} (its daemon {phrase})"), HELP)
+            }
+            _ => Check::warn(CHECK, details, HELP),
+        }
     }
 }
 

@@ -80,7 +80,7 @@ pub(in crate::config) fn ignored_files(config: &Path) -> Vec<PathBuf> {
     let files = others.flat_map(|path| visible(path.clone()).chain([path]));
     let mut ignored = Vec::from_iter(files.take(SEARCHED_MAX).filter(|path| {
         let name = path.to_string_lossy().to_ascii_lowercase();
-        LIKELY_ENDINGS.iter().any(|ending| name.ends_with(ending))
+        LIKELY_ENDINGS.iter().any(|ending| name.trim_end().ends_with(ending))
     }));
     ignored.sort();
     ignored

@@ -116,7 +116,13 @@ fn long_a_hold_names_its_machine_and_its_reason_and_is_no_drain() {
         site.wait_causes(&["the machine 127.0.0.2 is held for maintenance: disk", "mail@", "not up: api@"]);
         browser.save_screenshot("holds");
 
-        run(second, "hold --cancel");
+        second.kill();
+        site.wait_causes(&[
+            "the machine 127.0.0.2 is held for maintenance: disk (its daemon has exited)",
+            "mail@",
+            "not up: api@",
+        ]);
+
         site.first.cli("hold --reason kernel");
         browser.wait_text("#causes", "127.0.0.1: this machine is held for maintenance: kernel");
         browser.save_screenshot("hold-here");

@@ -168,7 +168,8 @@ function renderSectionHead(section) {
 	if (section.kind !== 'topology') {
 		const counts = section.kind === 'service' ? services.get(section.name) : countStates(section.names);
 		if (!counts) return;
-		showHealth(section.health, serviceState(counts));
+		const isPlanned = section.names.every((name) => members.get(name)?.state === 'leaving');
+		showHealth(section.health, isPlanned && section.kind === 'machine' ? 'leaving' : serviceState(counts));
 		const matches = section.shown === total ? '' : `${num(section.shown)} shown · `;
 		setText(section.what, `${matches}${num(counts.up)} of ${count(counts.all, section.kind === 'service' ? 'instance' : 'member')} up`);
 		return;

@@ -11,7 +11,7 @@ const SHOWN_ELSEWHERE = ['members', 'health', 'isolated', 'service', 'local node
 export function showWarnings(checks) {
 	const warnings = checks.filter(({ name, result }) => result !== 'pass' && !SHOWN_ELSEWHERE.includes(name));
 	cluster.warnings = warnings;
-	cluster.causes = checks.filter(({ affected }) => affected).sort((a, b) => (b.affected ?? 0) - (a.affected ?? 0));
+	cluster.causes = checks.filter(({ affected }) => affected);
 	id('warnings-panel').hidden = !warnings.length;
 	const items = warnings.slice(0, LIST_MAX).map(({ name, result, message, help }) => make('li', 0,
 		make('i.mark', { 'data-state': result === 'fail' ? 'down' : 'degraded' }), ' ', make('b', 0, name), `: ${message}`, make('div.note', 0, help)));
