@@ -1,9 +1,8 @@
-# Long runs that search for faults. docs/reference/reliability.md has their results.
+# Long runs that search for faults. docs/reference/reliability.md describes them.
 
 .PHONY: lab-faults
-lab-faults:: debug setup-tests #: Daemons under faults and restarts. Writes the effects to target/reliability/faults/
+lab-faults:: debug setup-tests #: Daemons under faults and restarts
 	scripts/setup/tests.sh faults
-	rm -rf "$(TARGET)/reliability/faults"
 	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: --skip reliability::busy::
 lab-faults:: debug setup-tests
 	export RUST_TEST_THREADS=2; $(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored reliability::busy::
@@ -32,7 +31,7 @@ FUZZ_TARGETS ?= $(notdir $(wildcard tests/fuzz/corpus/*))
 FUZZ_SECONDS ?= 20
 # No fuzzer reaches our `unsafe` code, so a sanitizer would only slow them down. The suite `memcheck` covers that code.
 FUZZ_OPTIONS := --fuzz-dir tests/fuzz --target-dir "$(TARGET)/fuzz" --features libfuzzer --sanitizer none --release
-FUZZ_LOGS := $(TARGET)/reliability/fuzz
+FUZZ_LOGS := $(TARGET)/fuzz/logs
 
 # Inputs that reach new code are saved in target/fuzz/corpus, and the next run continues with them. Those that fail are
 # saved in tests/fuzz/artifacts; to repeat one, name its target and set FUZZ_INPUT to the file.
@@ -54,8 +53,3 @@ fuzz-%:
 	    -max_total_time=$(FUZZ_SECONDS) -max_len=8192 -timeout=10 -print_final_stats=1 \
 	    >"$(FUZZ_LOGS)/$*.log" 2>&1 || { tail -n 60 "$(FUZZ_LOGS)/$*.log"; exit 1; }
 	@echo "$*: $$(grep -E '^(Done|Executed) ' "$(FUZZ_LOGS)/$*.log")"
-
-.PHONY: reliability
-reliability: SIZE = large
-reliability: sim fuzz lab-faults #+ Run the large simulations, the fuzzers and the faults, and write docs/reference/reliability.md
-	scripts/reliability.py

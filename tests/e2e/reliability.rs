@@ -1,18 +1,13 @@
-//! `make lab SUITE=faults`: each test injects one fault into running daemons, checks the promises of the guide, and
-//! measures the effect. Intervals and time-outs have their default values.
+//! `make lab SUITE=faults`: each test injects one fault into running daemons, and checks the promises in
+//! `docs/reference/reliability.md`. Intervals and time-outs have their default values.
 
 mod busy;
 mod cluster;
 mod machine;
 mod sources;
 
-use std::{
-    fs,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use serde_json::json;
 use test_support::{now, wait_until};
 
 use crate::harness::{
@@ -21,38 +16,8 @@ use crate::harness::{
 };
 
 const SELF: &str = "app@127.0.0.1";
-const DEGRADED: &str = "topology `degraded`";
 /// Time that a busy machine may add to a promised time.
 const TOLERANCE: Duration = Duration::from_secs(5);
-
-/// Measured effect of a fault.
-struct Effect<'a> {
-    fault: &'a str,
-    injected: &'a str,
-    /// Symptom that an operator sees, and its delay after the start of the fault.
-    shown: Option<(&'a str, Duration)>,
-    lost: &'a str,
-    /// Time from the end of the fault to the complete recovery.
-    recovered_after: Duration,
-}
-
-impl Effect<'_> {
-    /// Writes `target/reliability/faults/NAME.json`.
-    fn save(&self, name: &str) {
-        let seconds = |time: Duration| (time.as_secs_f64() * 100.0).round() / 100.0;
-        let effect = json!({
-            "fault": self.fault,
-            "injected": self.injected,
-            "shown": self.shown.map(|(symptom, _)| symptom),
-            "shown_after_s": self.shown.map(|(_, delay)| seconds(delay)),
-            "lost": self.lost,
-            "recovered_after_s": seconds(self.recovered_after),
-        });
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("reliability/faults");
-        fs::create_dir_all(&directory).unwrap();
-        fs::write(directory.join(format!("{name}.json")), format!("{effect:#}\n")).unwrap();
-    }
-}
 
 /// Starts the daemon of [`SELF`] with a topology `t`, which makes no connections and has these lines.
 fn start(plugins: &Plugins, lines: &str) -> Host {
@@ -60,9 +25,9 @@ fn start(plugins: &Plugins, lines: &str) -> Host {
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
 }
 
-/// Returns the duration of `steps`. Fails if they take longer than promised.
+/// Fails if `steps` take longer than promised.
 #[track_caller]
-fn within(promised_s: u64, steps: impl FnOnce()) -> Duration {
+fn within(promised_s: u64, steps: impl FnOnce()) {
     let began = now();
     steps();
     let taken = now().duration_since(began);
@@ -70,7 +35,6 @@ fn within(promised_s: u64, steps: impl FnOnce()) -> Duration {
         taken <= Duration::from_secs(promised_s) + TOLERANCE,
         "promised {promised_s} s, but took {taken:?}"
     );
-    taken
 }
 
 /// Waits until a fault has lasted for this time.

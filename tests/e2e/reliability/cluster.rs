@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::process::Signal;
 use test_support::{now, write_file};
 
-use super::{Effect, check_losses, kill, sustain, within};
+use super::{check_losses, kill, sustain, within};
 use crate::harness::{
     host::{Host, Launch},
     lab::{Lab, run, tool},
@@ -19,7 +19,6 @@ const TIMEOUT_S: u64 = 30;
 /// Times in which the failure detector reports a dead machine and a frozen daemon, according to the guide.
 const DEAD_S: u64 = 2;
 const FROZEN_S: u64 = 6;
-const DOWN: &str = "`node_down` at the other nodes";
 
 #[test]
 #[ignore = "make lab SUITE=faults"]
@@ -32,16 +31,8 @@ fn packet_loss_changes_no_member() {
             assert!(lab.dropped(machine) > 0);
             lab.filter(machine, "");
         }
-        let recovered_after = within(0, || wait_recovery(lab, &hosts));
+        within(0, || wait_recovery(lab, &hosts));
         check_downs(&hosts, [0, 0, 0]);
-        Effect {
-            fault: "Packet loss",
-            injected: "Each of three machines drops 30 % of the received packets for 60 s.",
-            shown: None,
-            lost: "nothing",
-            recovered_after,
-        }
-        .save("packet-loss");
     });
 }
 
@@ -51,19 +42,11 @@ fn a_partition_removes_no_member() {
     run(3, |lab| {
         let hosts = start(lab, &[]);
         lab.partition();
-        let shown_after = within(DEAD_S, || wait_down(lab, &hosts));
+        within(DEAD_S, || wait_down(lab, &hosts));
         hosts[2].wait("the other side to be down", |view| view.up().len() == 1);
         lab.heal();
-        let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
+        within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
         check_downs(&hosts, [1, 1, 2]);
-        Effect {
-            fault: "Partition",
-            injected: "One of three machines is disconnected until both sides report the partition.",
-            shown: Some((DOWN, shown_after)),
-            lost: "no member; the sides were `down` for each other",
-            recovered_after,
-        }
-        .save("partition");
     });
 }
 
@@ -74,19 +57,11 @@ fn a_frozen_daemon_reports_no_living_member_as_down() {
         let hosts = start(lab, &[]);
         let began = now();
         hosts[2].signal(Signal::STOP);
-        let shown_after = within(FROZEN_S, || wait_down(lab, &hosts));
+        within(FROZEN_S, || wait_down(lab, &hosts));
         sustain(began, 60);
         hosts[2].signal(Signal::CONT);
-        let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
+        within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
         check_downs(&hosts, [1, 1, 0]);
-        Effect {
-            fault: "Frozen daemon",
-            injected: "One of three daemons is stopped with SIGSTOP for 60 s.",
-            shown: Some((DOWN, shown_after)),
-            lost: "no member; only the frozen node was `down`",
-            recovered_after,
-        }
-        .save("frozen-daemon");
     });
 }
 
@@ -97,8 +72,8 @@ fn a_killed_daemon_returns_with_its_members_in_a_new_epoch() {
         let mut hosts = start(lab, &[]);
         hosts[2].wait_saved();
         let before = kill(&hosts[2]);
-        let shown_after = within(DEAD_S, || wait_down(lab, &hosts));
-        let recovered_after = within(1, || {
+        within(DEAD_S, || wait_down(lab, &hosts));
+        within(1, || {
             hosts[2].restart_with_state();
             wait_recovery(lab, &hosts);
         });
@@ -106,31 +81,23 @@ fn a_killed_daemon_returns_with_its_members_in_a_new_epoch() {
         assert_ne!(after.epoch, before.epoch);
         assert_eq!(after.count("node_discovered"), before.count("node_discovered"), "{after}");
         check_downs(&hosts, [1, 1, 0]);
-        Effect {
-            fault: "Killed daemon",
-            injected: "One of three daemons is killed with `kill -9`, and is started again when it is `down`.",
-            shown: Some((DOWN, shown_after)),
-            lost: "no member; only the killed node was `down`, and its clients need a `resync`",
-            recovered_after,
-        }
-        .save("killed-daemon");
     });
 }
 
 #[test]
 #[ignore = "make lab SUITE=faults"]
 fn a_clock_that_jumps_forward_changes_no_member() {
-    run(3, |lab| check_clock_jump(lab, "+1h", "forward"));
+    run(3, |lab| check_clock_jump(lab, "+1h"));
 }
 
 #[test]
 #[ignore = "make lab SUITE=faults"]
 fn a_clock_that_jumps_back_changes_no_member() {
-    run(3, |lab| check_clock_jump(lab, "-1h", "back"));
+    run(3, |lab| check_clock_jump(lab, "-1h"));
 }
 
 /// Shifts the wall clock of one daemon with libfaketime, and corrects the clock again.
-fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
+fn check_clock_jump(lab: &Lab, offset: &str) {
     // In a killed process, libfaketime cannot remove its files.
     tool("mount", &["-t", "tmpfs", "tmpfs", "/dev/shm"], "");
     let clock = Path::new("/run/clock");
@@ -150,17 +117,9 @@ fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
     write_file(clock, offset);
     sustain(now(), TIMEOUT_S + 2 * INTERVAL_S);
     write_file(clock, "+0");
-    let recovered_after = within(0, || wait_recovery(lab, &hosts));
+    within(0, || wait_recovery(lab, &hosts));
     sustain(now(), 2 * INTERVAL_S);
     check_downs(&hosts, [0, 0, 0]);
-    Effect {
-        fault: &format!("Clock jumps {direction}"),
-        injected: &format!("One of three clocks jumps {direction} by an hour, and is corrected after 40 s."),
-        shown: None,
-        lost: "nothing",
-        recovered_after,
-    }
-    .save(&format!("clock-{direction}"));
 }
 
 /// Starts the cluster. `wrapper` is a command in front of the third daemon.

@@ -4,14 +4,13 @@ use std::{
     fs::{self, File},
     io::{self, BufRead as _},
     path::Path,
-    time::Duration,
 };
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use serde_json::{Value, json};
 use test_support::{now, write_file};
 
-use super::{DEGRADED, Effect, check_losses, kill, start, sustain, wait_health_event, within};
+use super::{check_losses, kill, start, sustain, wait_health_event, within};
 use crate::harness::{
     feed::View,
     host::{BASIC, Host, Plugins, children},
@@ -43,8 +42,7 @@ fn state_is_saved_again_after_a_full_disk() {
         let filler = Path::new(DISK).join("filler");
         let error = io::copy(&mut io::repeat(1), &mut File::create(&filler).unwrap()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        let injected = "The disk of the state directory is full while 200 members change.";
-        check_disk(machine, "Full disk", injected, || fs::remove_file(filler).unwrap()).save("full-disk");
+        check_disk(machine, || fs::remove_file(filler).unwrap());
     });
 }
 
@@ -56,27 +54,20 @@ fn state_is_saved_again_after_a_read_only_disk() {
     run(0, |_| {
         let machine = Machine::start("");
         tool("mount", &["--bind", "-o", "ro", DISK, DISK], "");
-        let injected =
-            "The state directory becomes read-only, except for the open journal, while 200 members change.";
         let repair = || drop(tool("umount", &["--lazy", DISK], ""));
-        check_disk(machine, "Read-only disk", injected, repair).save("read-only-disk");
+        check_disk(machine, repair);
     });
 }
 
 /// Checks that changes reach clients while the disk fails, and that they survive a crash after its repair.
-fn check_disk<'a>(
-    mut machine: Machine,
-    fault: &'a str,
-    injected: &'a str,
-    repair: impl FnOnce(),
-) -> Effect<'a> {
-    let shown_after = machine.change_until(FAILING, 1);
+fn check_disk(mut machine: Machine, repair: impl FnOnce()) {
+    machine.change_until(FAILING, 1);
     sustain(now(), 2 * DISK_RETRY_S + 1);
     machine.change();
     machine.wait_current();
     assert_eq!(machine.metric(FAILING), 1);
     repair();
-    let recovered_after = within(DISK_RETRY_S, || {
+    within(DISK_RETRY_S, || {
         machine.host.wait_for("the state to be saved", || (machine.metric(SAVED) == 1).then_some(()));
     });
     check_losses(&machine.host, 0);
@@ -89,13 +80,6 @@ fn check_disk<'a>(
     fs::remove_file(SOURCE).unwrap();
     machine.host.restart_with_state();
     machine.wait_current();
-    Effect {
-        fault,
-        injected,
-        shown: Some(("metric `cluster_state_health` is `failing`", shown_after)),
-        lost: "nothing",
-        recovered_after,
-    }
 }
 
 #[test]
@@ -108,22 +92,14 @@ fn exhausted_descriptors_remove_no_member() {
         let normal = prlimit(daemon, Resource::Nofile, exhausted).unwrap();
         let began = now();
         machine.change();
-        let shown_after = within(1, || wait_health_event(&machine.host, "degraded", "Too many open files"));
+        within(1, || wait_health_event(&machine.host, "degraded", "Too many open files"));
         machine.host.client().timeout(Duration::from_secs(1)).get("/healthz").unwrap_err();
         sustain(began, 15);
         prlimit(daemon, Resource::Nofile, normal).unwrap();
         // The default of `interval`.
-        let recovered_after = within(30, || machine.wait_recovery());
+        within(30, || machine.wait_recovery());
         check_losses(&machine.host, 0);
         assert_eq!(machine.host.log().matches("cannot accept connections").count(), 1);
-        Effect {
-            fault: "Exhausted descriptors",
-            injected: "The daemon can open no file or socket for 15 s, while the file with its nodes changes.",
-            shown: Some((DEGRADED, shown_after)),
-            lost: "no member; new API connections received no response, including `/healthz`",
-            recovered_after,
-        }
-        .save("exhausted-descriptors");
     });
 }
 
@@ -134,23 +110,15 @@ fn exhausted_descriptors_remove_no_member() {
 fn a_killed_plugin_process_is_always_restarted() {
     run(0, |_| {
         let mut machine = Machine::start("opts = { isolation = \"process\" }");
-        let [(shown_after, recovered_after), ..] = [2, 4, 8, 16].map(|restart_delay_s| {
+        for restart_delay_s in [2, 4, 8, 16] {
             let processes = children(&machine.host);
             assert_eq!(processes.len(), 1, "{processes:?}");
             kill_process(pid(processes[0]), Signal::KILL).unwrap();
-            let shown_after = within(0, || wait_health_event(&machine.host, "degraded", "SIGKILL"));
+            within(0, || wait_health_event(&machine.host, "degraded", "SIGKILL"));
             machine.change();
-            (shown_after, shown_after + within(restart_delay_s, || machine.wait_recovery()))
-        });
-        check_losses(&machine.host, 0);
-        Effect {
-            fault: "Killed plugin process",
-            injected: "The process of a strategy is killed four times with `kill -9`; the first kill is measured.",
-            shown: Some((DEGRADED, shown_after)),
-            lost: "nothing",
-            recovered_after,
+            within(restart_delay_s, || machine.wait_recovery());
         }
-        .save("killed-plugin");
+        check_losses(&machine.host, 0);
     });
 }
 
@@ -161,11 +129,11 @@ fn a_client_whose_cursor_is_overrun_receives_one_resync() {
         let mut machine = Machine::start("");
         let mut lines = machine.host.client().stream("/v1/events?since=0").unwrap().lines();
         let lag = "cluster_subscriber_lag_events";
-        let shown_after = machine.change_until(lag, 1_000);
+        machine.change_until(lag, 1_000);
         machine.change_until(lag, RETAINED_EVENTS_MAX + 1_000);
         let fast = machine.host.view();
         let mut slow = View::default();
-        let recovered_after = within(5, || {
+        within(5, || {
             while slow.revision < fast.revision {
                 if let Some(data) = lines.next().unwrap().unwrap().strip_prefix("data: ") {
                     slow.try_apply(data).unwrap();
@@ -175,15 +143,6 @@ fn a_client_whose_cursor_is_overrun_receives_one_resync() {
         assert_eq!((slow.count("resync"), fast.count("resync")), (1, 0));
         assert_eq!(slow.members, fast.members);
         check_losses(&machine.host, 0);
-        let replaced = fast.events.len() + 1 - slow.events.len();
-        Effect {
-            fault: "Slow client",
-            injected: "A client stops reading until the daemon no longer retains its next event.",
-            shown: Some(("metric `cluster_subscriber_lag_events` reaches 1,000", shown_after)),
-            lost: &format!("no member; one `resync` replaced {replaced} events, only for this client"),
-            recovered_after,
-        }
-        .save("slow-client");
     });
 }
 
@@ -203,14 +162,12 @@ impl Machine {
     }
 
     /// Changes all nodes repeatedly, until a metric reaches a value. Returns the time that this took.
-    fn change_until(&mut self, metric: &str, value: u64) -> Duration {
-        let began = now();
+    fn change_until(&mut self, metric: &str, value: u64) {
         while self.metric(metric) < value {
             assert!(self.version < 200, "{metric} does not reach {value}");
             self.change();
             self.wait_current();
         }
-        now().duration_since(began)
     }
 
     fn change(&mut self) {

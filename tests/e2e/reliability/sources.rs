@@ -13,7 +13,7 @@ use std::{
 use test_apiserver::Fault;
 use test_support::now;
 
-use super::{DEGRADED, Effect, SELF, check_losses, start, sustain, wait_health_event, within};
+use super::{SELF, check_losses, start, sustain, wait_health_event, within};
 use crate::{
     harness::{
         host::{DNS, Plugins},
@@ -24,7 +24,6 @@ use crate::{
 };
 
 const NODES: [&str; 3] = [SELF, "app@127.0.0.2", "app@127.0.0.3"];
-const LOST: &str = "no member; a new node was found only after the fault";
 /// `polling_interval`, and three attempts of 2 s.
 const DNS_ROUND_S: u64 = 5 + 3 * 2;
 
@@ -45,24 +44,16 @@ fn slow_dns_changes_no_member() {
         host.wait_up(&NODES[..2]);
         let began = now();
         delay_s.store(10, Ordering::Relaxed);
-        let shown_after = within(DNS_ROUND_S, || wait_health_event(&host, "degraded", "no answer"));
+        within(DNS_ROUND_S, || wait_health_event(&host, "degraded", "no answer"));
         knot.change("example.", &[], &["app 1 A 127.0.0.3"]);
         sustain(began, 30);
         host.wait_up(&NODES[..2]);
         delay_s.store(0, Ordering::Relaxed);
-        let recovered_after = within(DNS_ROUND_S, || {
+        within(DNS_ROUND_S, || {
             host.wait_up(&NODES);
             wait_health_event(&host, "running", "");
         });
         check_losses(&host, 0);
-        Effect {
-            fault: "Slow DNS",
-            injected: "For 30 s, each DNS response arrives 10 s late.",
-            shown: Some((DEGRADED, shown_after)),
-            lost: LOST,
-            recovered_after,
-        }
-        .save("slow-dns");
     });
 }
 
@@ -76,25 +67,17 @@ fn a_failing_api_server_changes_no_member() {
         let began = now();
         site.api.fail(Fault::UNAVAILABLE);
         site.api.tear_watches();
-        let shown_after = within(2, || wait_health_event(&host, "degraded", "503"));
+        within(2, || wait_health_event(&host, "degraded", "503"));
         site.publish(NODES);
         site.api.compact();
         sustain(began, 30);
         host.wait_up(&NODES[..2]);
         site.api.heal();
-        let recovered_after = within(2, || {
+        within(2, || {
             host.wait_up(&NODES);
             wait_health_event(&host, "running", "");
         });
         check_losses(&host, 0);
-        Effect {
-            fault: "Failing API server",
-            injected: "A simulated Kubernetes API server breaks the watch, returns 503 for 30 s, and drops its history.",
-            shown: Some((DEGRADED, shown_after)),
-            lost: LOST,
-            recovered_after,
-        }
-        .save("failing-api-server");
     });
 }
 

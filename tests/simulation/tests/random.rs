@@ -10,10 +10,9 @@
 //! If a check fails, proptest shrinks the faults and prints them. `PROPTEST_RNG_SEED` sets the seed,
 //! `PROPTEST_CASES` the number of clusters, `SIM_NODES` their size, and `SIM_MINUTES` the time with faults.
 
-use std::{cell::RefCell, env, fs, path::Path, time::Duration};
+use std::{env, time::Duration};
 
 use cluster_core::NodeName;
-use cluster_sdk::serde_json::json;
 use proptest::{
     collection::vec,
     prelude::*,
@@ -131,37 +130,28 @@ enum MachineFault {
 #[ignore = "make sim"]
 fn sim_the_rules_hold_in_many_clusters() {
     let (nodes, minutes) = (variable("SIM_NODES", 7), variable("SIM_MINUTES", 5));
-    let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into());
-    let seed = env::var("PROPTEST_RNG_SEED").ok();
-    let result = json!({ "nodes": nodes, "minutes": minutes, "seed": seed, "recovered_after_s": recoveries });
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../reliability/sim");
-    fs::create_dir_all(&directory).unwrap();
-    fs::write(directory.join(format!("{nodes}.json")), result.to_string()).unwrap();
+    simulate(ProptestConfig::default().cases, nodes.into(), minutes.into());
 }
 
 fn variable(name: &str, default: u16) -> u16 {
     env::var(name).map_or(default, |value| value.parse().unwrap_or_else(|error| panic!("{name}: {error}")))
 }
 
-/// Returns for each cluster the seconds from the end of the faults until all daemons agree.
-fn simulate(cases: u32, nodes: usize, minutes: u64) -> Vec<f64> {
+fn simulate(cases: u32, nodes: usize, minutes: u64) {
     let config = ProptestConfig {
         cases,
         failure_persistence: None,
         max_shrink_iters: 500,
         ..ProptestConfig::default()
     };
-    let recoveries = RefCell::new(Vec::new());
     let result = TestRunner::new(config).run(&scripts(nodes, minutes), |script| {
-        let recovery = run(script, nodes, Duration::from_mins(minutes));
-        recoveries.borrow_mut().push(recovery.as_secs_f64());
+        run(script, nodes, Duration::from_mins(minutes));
         Ok(())
     });
     if let Err(proptest::test_runner::TestError::Fail(reason, script)) = &result {
         panic!("{reason}\n{script:?}");
     }
     result.unwrap();
-    recoveries.into_inner()
 }
 
 fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
@@ -258,7 +248,7 @@ fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
     ]
 }
 
-fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
+fn run(script: Script, nodes: usize, duration: Duration) {
     let Script { seed, setup, faults, harmless, last_phase } = script;
     let Setup {
         is_authenticated, connects, gossips, has_seeds, polls, registers, detects, needs_peers, ..
@@ -308,7 +298,6 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let loss = cluster.losses.iter().find(|loss| lives(&loss.node) && Some(loss.host) != earlier);
     assert_eq!(loss, None, "a living member went down, or was removed");
     assert!(cluster.agrees(), "{}", cluster.describe());
-    recovery
 }
 
 /// Ends all faults. The first three nodes run and serve. The others may stay dead, failing or draining.
