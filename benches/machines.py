@@ -94,6 +94,8 @@ SHAPES = {
     "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15, drained_cpu=20, instructions=90)),
     "100x10": Shape(100, 10, dict(start_packets=850, memory=10, cpu=5)),
     "100x20": Shape(100, 20, dict(start=120), only_starts=True),
+    # The largest cluster that forms on two cores.
+    "200x1": Shape(200, 1, dict(start=120), only_starts=True),
 }
 COMMON_GOALS = dict(processes=1, packets=5, start_downs=0, save=1, power_loss=1.5)
 # Each figure's label and format.

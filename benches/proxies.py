@@ -1,4 +1,4 @@
-"""Measures how soon DNS and HAProxy follow a crash and a dead machine, next to Consul.
+"""Measures how soon DNS and HAProxy follow a crash and a dead machine, and what a query costs, next to Consul.
 
 Both systems run on the same four machines, and check the same applications each second. So each fault is measured in
 both. The machine 0 has HAProxy, the server of Consul, and a daemon without a node. Each other one has an application.
@@ -13,13 +13,14 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from benches import queries
 from tests.lab import ROOT
 from tests.lab.clock import now
 from tests.lab.cluster import Cluster
 from tests.lab.haproxy import POLL_SECONDS, QUERY, haproxy_recipe, succeeds
 from tests.lab.network import address
 from tests.lab.options import daemon_parser
-from tests.lab.processes import become_root
+from tests.lab.processes import isolate
 from tests.lab.tables import ratio_goal
 
 PYTHON = "/usr/bin/python3"
@@ -42,7 +43,7 @@ def main():
     parser.add_argument("--crashes", type=int, default=20, help="number of crashes of each application")
     parser.add_argument("--deaths", type=int, default=9, help="number of dead machines")
     options = parser.parse_args()
-    become_root()
+    isolate()
     with Site(options) as site:
         crashes = [site.crash(run / options.crashes) for run in range(options.crashes)]
         deaths = [site.kill_machine(run % 3 + 1, run / options.deaths) for run in range(options.deaths)]
@@ -54,6 +55,7 @@ def main():
     print("| Mean and maximum | `cluster-host` | Consul | Ratio | Goal |\n|---|---|---|---|---|")
     for row in rows:
         print_row(*row)
+    print(f"\n{queries.measure(options)}")
 
 
 def print_row(name, runs, ratio_max):

@@ -11,6 +11,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from generated import fill, output, versions
@@ -21,7 +22,6 @@ RESULTS = TARGET / "bench"
 PAGE = Path("docs/reference/benchmarks.md")
 PYTHON = [sys.executable, "-B", "-m"]
 PROGRAM = ["--program", TARGET / "release/cluster-host-bare"]
-TONIC = ["--tonic", TARGET / "tonic/debug/tonic-example"]
 BUNDLE = TARGET / "release/cluster-host"
 # These labs need OTP 29. The other benchmarks use the Erlang on the PATH.
 WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['PATH']}"]
@@ -38,19 +38,11 @@ GOAL_COLUMNS = {"Goal", "Ratio", "Ratio to no load", "Worse"}
 GOAL_MARKS = re.compile(r" \*\*MISSED\*\*| \(goal: [^)]*\)| \((under |over )?\d+\.\d+\)")
 # The commands of each benchmark. The last command prints the tables.
 BENCHMARKS = {
-    **{
-        name: [[TARGET / "release" / name]]
-        for name in "plugin_process footprint sse strategies kubernetes erlang".split()
-    },
     "newcomer": [["scripts/isolated.sh", *PYTHON, "benches.newcomer", "--program", BUNDLE]],
-    "scale": [[*WITH_NEW_OTP, *PYTHON, "benches.scale", *PROGRAM, "--rust-node", TARGET / "release/rust_node"]],
+    "scale": [[*WITH_NEW_OTP, *PYTHON, "benches.scale", *PROGRAM, "--programs", TARGET / "release"]],
     "machines": [[*PYTHON, "benches.machines", *PROGRAM]],
     "proxies": [[*PYTHON, "benches.proxies", *PROGRAM]],
-    "load": [[*PYTHON, "benches.load", *PROGRAM]],
-    "state": [[*PYTHON, "benches.state", *PROGRAM]],
-    "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "benches.library", "--programs", TARGET / "library/debug"]],
-    "many_nodes": [[*PYTHON, "benches.many_nodes", "--directory", TARGET / "many-nodes"]],
     "overload": [[*PYTHON, "benches.overload", *PROGRAM, "--jobs", "2"]],
     "deploys": [[*WITH_NEW_OTP, *PYTHON, "benches.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
     "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
@@ -86,9 +78,10 @@ def main():
 def run(name):
     """Returns the tables of a benchmark, or None if it failed."""
     print(f"\n## {name}\n", flush=True)
+    began = time.monotonic()
     processes = [subprocess.run(command, stdout=subprocess.PIPE, text=True) for command in BENCHMARKS[name]]
     tables = processes[-1].stdout.strip()
-    print(tables, flush=True)
+    print(tables, f"{name} took {(time.monotonic() - began) / 60:.0f} minutes.", sep="\n\n", flush=True)
     (RESULTS / f"{name}.md").write_text(tables + "\n")
     return None if any(process.returncode for process in processes) else tables
 

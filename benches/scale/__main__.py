@@ -19,19 +19,25 @@ from benches.scale.daemon import Daemon
 from benches.scale.embedded import ElixirNode, RustNode
 from benches.scale.operations import PARTS
 from benches.scale.site import SHAPES, Shape, Site
+from benches.scale.sources import IsolatedDaemon, KubernetesDaemon
 from tests.lab import ROOT
 from tests.lab.options import daemon_parser
-from tests.lab.processes import isolate
+from tests.lab.processes import isolate, raise_file_limit
 from tests.lab.tables import MISSED, marked, table
 
-SUBJECTS: dict[str, type[Subject]] = {"rust": RustNode, "elixir": ElixirNode}
+SUBJECTS: dict[str, type[Subject]] = {
+    "isolated": IsolatedDaemon,
+    "kubernetes": KubernetesDaemon,
+    "rust": RustNode,
+    "elixir": ElixirNode,
+}
 # Host names only make a difference to these.
 HOST_NAME_PARTS = ["lifecycle", "changes", "dns", "lookups"]
 
 
 def main() -> int:
     parser = daemon_parser(__doc__)
-    parser.add_argument("--rust-node", type=Path, default=ROOT / "target/release/rust_node")
+    parser.add_argument("--programs", type=Path, default=ROOT / "target/release", help="where benches/src/bin is built")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=list(SHAPES))
     parser.add_argument("--sizes", nargs="+", type=int, default=[50, 5_000, 50_000], help="numbers of members")
@@ -39,12 +45,13 @@ def main() -> int:
     if len(options.sizes) < 2:
         parser.error("--sizes needs at least two numbers to compare")
     isolate()
+    raise_file_limit()
     # Waking a thread on another core can cost several times as much as a small operation.
     os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
 
     results: dict[Operation, list[list[Cost]]] = {it: [] for part in options.parts for it in PARTS[part]}
     with tempfile.TemporaryDirectory() as directory:
-        site = Site(Path(directory), options.program, options.plugins, options.rust_node.resolve())
+        site = Site(Path(directory), options.program, options.plugins, options.programs.resolve())
         for name in options.shapes:
             for operation, costs in run(site, SHAPES[name], options.parts, options.sizes):
                 print(name, *row(operation, [costs]), sep=" | ", file=sys.stderr, flush=True)
@@ -62,6 +69,9 @@ def run(site: Site, shape: Shape, parts: list[str], sizes: list[int]) -> Iterato
         parts = [part for part in parts if part in HOST_NAME_PARTS]
     else:
         parts = [part for part in parts if part != "lookups"]
+    if shape.service_size:
+        # How the members are divided into services makes no difference to a source.
+        parts = [part for part in parts if part not in ("isolated", "kubernetes")]
 
     kinds: list[type[Subject]] = [Daemon, *SUBJECTS.values()]
     for kind in kinds:

@@ -37,7 +37,7 @@ class Daemon(Subject):
         self.port = 9000 + number
         self.dns_port = 9500 + number
         self.config = self.config_file(self.label)
-        self.streams: dict[str, Iterator[bytes]] = {}
+        self.streams: dict[tuple[str, int], Iterator[bytes]] = {}
         self.ended_seconds = 0.0
 
         listed = LONG_LIST_MIN if shape.topology_size else size
@@ -52,12 +52,16 @@ class Daemon(Subject):
             write_list(self.directory / name / "nodes.json", nodes)
         self.start()
 
+    def source(self, name: str) -> str:
+        """Returns the options that decide where a topology gets its list."""
+        path = self.directory / name / "nodes.json"
+        return f'strategy = "file"\nconfig = {{ path = "{path}", interval = "1h", file_bytes_max = {64 << 20} }}'
+
     def configuration(self) -> str:
         topologies = [
             f"""
             [topologies.{name}]
-            strategy = "file"
-            config = {{ path = "{self.directory / name}/nodes.json", interval = "1h", file_bytes_max = {64 << 20} }}
+            {self.source(name)}
             connect = "none"
             failure_detector = {json.dumps(self.shape.is_unanswered and name == "long")}
             """
@@ -179,13 +183,13 @@ class Daemon(Subject):
     def cursor(self) -> str:
         return "since={epoch}:{revision}".format(**json.loads(self.get("/v1/hooks")))
 
-    def stream(self, path: str) -> Iterator[bytes]:
+    def stream(self, path: str, client: int = 0) -> Iterator[bytes]:
         """Returns the data of a stream's events, apart from an initial list. It stays open until the next `reset`."""
-        if path not in self.streams:
-            self.streams[path] = read_stream(self.port, path)
+        if (path, client) not in self.streams:
+            self.streams[path, client] = read_stream(self.port, path)
             if "since=" not in path:
-                next(self.streams[path])
-        return self.streams[path]
+                next(self.streams[path, client])
+        return self.streams[path, client]
 
     def run_hook(self, name: str) -> int:
         """Changes the member that a hook is about, and returns the size of the hook's request."""

@@ -59,7 +59,7 @@ class EmbeddedNode(Subject):
 
 class RustNode(EmbeddedNode):
     def command(self) -> list[str | Path]:
-        return [self.site.rust_node]
+        return [self.site.programs / "rust_node"]
 
 
 class ElixirNode(EmbeddedNode):

@@ -6,12 +6,14 @@ from benches.scale.costs import Operation
 from benches.scale.daemon import Daemon
 from benches.scale.embedded import EmbeddedNode
 from benches.scale.site import SERVICE, address
+from benches.scale.sources import KubernetesDaemon
 from tests.lab.clients import SOA, read_stream
 
 MEMBER = f"app@{address(1)}"
 # What the page asks for while it's open.
 PAGE_REFRESH = ["/v1/members?service=", "/v1/status", "/v1/topologies", "/v1/daemon"]
 LOOKUPS_MAX = 500
+SUBSCRIBERS = 1_000
 
 
 def reload(daemon: Daemon) -> int:
@@ -26,6 +28,15 @@ def change_long_list(daemon: Daemon) -> int:
 
 def change(daemon: Daemon) -> int:
     daemon.flip()
+    return 1
+
+
+def change_with_subscribers(daemon: Daemon) -> int:
+    """On its one core, the daemon's CPU time is also the delay of the last subscriber."""
+    streams = [daemon.stream("/v1/events?topology=short", client) for client in range(1, SUBSCRIBERS)]
+    daemon.flip()
+    for events in streams:
+        next(data for data in events if b'"node_up"' in data or b'"node_down"' in data)
     return 1
 
 
@@ -96,6 +107,7 @@ PARTS = {
     "changes": [
         Operation("Rereading a list", "member", change_long_list),
         Operation("One change, streamed", "call", change),
+        Operation(f"… to {SUBSCRIBERS:,} subscribers", "call", change_with_subscribers),
         Operation("… with a hook", "byte", lambda daemon: daemon.run_hook("hooked")),
         Operation("… with a debounced hook", "byte", lambda daemon: daemon.run_hook("debounced")),
         Operation("… with an endpoint stream", "byte", change_with_endpoint_stream),
@@ -132,6 +144,11 @@ PARTS = {
         reading_all("`explain ADDRESS`", f"explain {address(1)}"),
         reading_all("`events`", "events"),
         reading_all("`doctor`", "doctor --config {config}"),
+    ],
+    "isolated": [Operation("Rereading a list in a plugin process", "member", change_long_list)],
+    "kubernetes": [
+        Operation("Start with Kubernetes", "member", lambda daemon: daemon.restart(keeps_state=False)),
+        Operation("One change, watched", "call", KubernetesDaemon.change_pod),
     ],
     "rust": [
         Operation("Rust: start", "member", EmbeddedNode.restart),

@@ -73,11 +73,11 @@ def write_list(file: Path, nodes: list[Node]) -> None:
 
 
 class Site:
-    def __init__(self, directory: Path, program: Path, plugins: Path, rust_node: Path) -> None:
+    def __init__(self, directory: Path, program: Path, plugins: Path, programs: Path) -> None:
         self.directory = directory
         self.program = program
         self.plugins = plugins
-        self.rust_node = rust_node
+        self.programs = programs
         self.resolver = Resolver(directory)
         self.hooks = HookServer()
 

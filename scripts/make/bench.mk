@@ -4,8 +4,7 @@
 bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
 	$(if $(filter-out release,$(PROFILE)),$(error make bench measures only the profile release; remove PROFILE))
 	$(BUILD_BUNDLE)
-	$(CARGO) build --locked --profile bench --package benches
-	$(CARGO) build --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/tonic"
+	$(CARGO) build --locked --release --package benches
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl erlang elixir -- scripts/benchmarks.py $(BENCHMARKS)
 
 # Debian's Go libraries are in /usr/share/gocode, so this downloads no modules.

@@ -9,13 +9,11 @@ import json
 import re
 import signal
 import socket
-import statistics
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from tests.lab.clock import now, repeating
+from tests.lab.clock import repeating
 from tests.lab.cluster import Cluster
 from tests.lab.haproxy import (
     POLL_SECONDS,
@@ -28,8 +26,8 @@ from tests.lab.haproxy import (
 )
 from tests.lab.network import PREFIX_BITS, address
 from tests.lab.options import daemon_parser
-from tests.lab.processes import become_root, in_parallel, read_lines
-from tests.lab.tables import marked, ratio_goal, table
+from tests.lab.processes import become_root, in_parallel
+from tests.lab.tables import marked
 
 MEMBERS, INSTANCES = (1, 2, 3, 4), (3, 4)
 # Ports of HAProxy.
@@ -37,8 +35,6 @@ OURS, FIXED = PROXY_PORT, 8002
 # In an answer, the second address of a machine is its number plus this one.
 SECOND = 100
 FURTHER_FAILURES_MAX = 3
-TONIC_RATIO_MAX = 1.2
-TONIC_DEATHS = 9
 
 
 def gateway(site):
@@ -91,7 +87,6 @@ CASES = (gateway, blind_watcher, service_address, proxy_link, migration)
 
 def main():
     parser = daemon_parser(__doc__)
-    parser.add_argument("--tonic", type=Path, help="the program of examples/tonic, to measure it too")
     options = parser.parse_args()
     become_root()
     results = in_parallel(count_failures, [(options, case) for case in CASES])
@@ -99,8 +94,6 @@ def main():
     for case, (ours, fixed, requests) in zip(CASES, results):
         goal = marked(f"≤ {FURTHER_FAILURES_MAX} more", ours <= fixed + FURTHER_FAILURES_MAX)
         print(f"| {case.__doc__} | {ours} | {fixed} | {requests} | {goal} |")
-    if options.tonic:
-        measure_tonic(options)
 
 
 def count_failures(options, case):
@@ -116,40 +109,6 @@ def count_failures(options, case):
             case(site)
         assert any(it.result() for it in requests[FIXED]), "no request has succeeded"
         return *(sum(not it.result() for it in results) for results in requests.values()), len(requests[OURS])
-
-
-def measure_tonic(options):
-    """Prints the time from the death of a machine to the last failed call, relative to that of the member list."""
-    with Site(options) as site:
-        for machine in INSTANCES:
-            site.spawn([options.tonic.resolve(), "serve", "0.0.0.0:8080"], machine)
-        calls = read_lines(site.spawn([options.tonic.resolve(), "call", site.api(0), "web"], 0, stdout=subprocess.PIPE))
-        follow = [options.program, "events", "--follow", "--json", "--api", site.api(0)]
-        events = read_lines(site.spawn(follow, 0, stdout=subprocess.PIPE))
-        times = []
-        for run in range(TONIC_DEATHS):
-            site.wait_until("both instances", lambda: site.lookup() == set(INSTANCES))
-            time.sleep(2 + run / TONIC_DEATHS)
-            with site.network.isolated(INSTANCES[run % 2]):
-                died = now()
-                time.sleep(5)
-            failed = max(at - float(line.split()[0]) for at, line in calls if b"failed" in line)
-            listed = min(at for at, line in events if at > died and b"node_down" in line)
-            times.append((failed - died, listed - died))
-    failed, listed = map(statistics.mean, zip(*times))
-    cells = [
-        f"{failed:.2f} s",
-        f"{listed:.2f} s",
-        f"{failed / listed:.2f}",
-        ratio_goal(failed / listed, TONIC_RATIO_MAX),
-    ]
-    titles = [
-        "Dead machine until the last failed call of a tonic client",
-        "Until the member list changes",
-        "Ratio",
-        "Goal",
-    ]
-    print("\n" + table(titles, [cells]))
 
 
 def second_address(machine):

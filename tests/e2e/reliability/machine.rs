@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, BufRead as _},
     path::Path,
+    time::Duration,
 };
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
