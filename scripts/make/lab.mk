@@ -61,6 +61,7 @@ lab-languages: debug-plugins setup-tests #: Elixir, Rust and Python services in 
 .PHONY: lab-library
 lab-library: library-build setup-tests #: The Rust library's examples, through restarts and dead machines
 	cd examples && $(CARGO) fmt --check
+	$(CARGO) check --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/library"
 	$(WITH) namespaces ip nft python3 -- $(LAB).library cache --programs "$(TARGET)/library/debug" $(OPTIONS)
 	$(WITH) namespaces ip nft python3 -- $(LAB).library ractor --programs "$(TARGET)/library/debug" $(OPTIONS)
 

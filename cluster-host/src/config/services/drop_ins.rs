@@ -69,7 +69,7 @@ pub(super) fn with_any_name(file: &Path) -> (String, PathBuf) {
 }
 
 /// Returns the files that look as if they were meant to be services, but aren't read, in order.
-pub(in crate::config) fn ignored_files(config: &Path) -> Vec<PathBuf> {
+pub(crate) fn ignored_files(config: &Path) -> Vec<PathBuf> {
     let visible = |directory: PathBuf| {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         entries
