@@ -1,6 +1,6 @@
 //! The default check of a found service, which connects once to each run of the application.
 //!
-//! Some servers count a connection that is closed without a login as an attack: after 100 in a row, MariaDB blocks the host.
+//! Some servers count a connection that is closed without a login as an attack: after 100 in a row, `MariaDB` blocks the host.
 //! So once a connection has worked, we only watch the sockets that listen on the port, and connect again when those change.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -25,7 +25,7 @@ impl ListeningCheck {
         Self { port, scans, verified: None }
     }
 
-    pub(super) async fn ask(&mut self, dialer: &mut Dialer, limit: TimeLimit) -> Result<(), AttemptFailure> {
+    pub(super) async fn ask(&mut self, dialer: &Dialer, limit: TimeLimit) -> Result<(), AttemptFailure> {
         let sockets = self.port.scan(&mut self.scans).await;
         if self.verified.as_ref() != Some(&sockets) {
             self.verified = None;

@@ -294,7 +294,7 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Selection {
     for daemon in Instance::all() {
         match Client::local(daemon.as_ref()).with_instance(name.clone()).holds().await {
             Ok(_) => return Selection::Service { daemon, service: name.clone() },
-            Err(error) => first_status = first_status.or(Some(error.status())),
+            Err(error) => first_status = first_status.or_else(|| Some(error.status())),
         }
     }
 

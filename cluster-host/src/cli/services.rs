@@ -146,8 +146,7 @@ pub(super) fn print_table(out: &mut dyn Write, services: &[Service], colour: Col
 
         let share = format!("{up} of {}", up + service.not_up.len());
         let not_up = few(&service.not_up);
-        let roles =
-            few(&Vec::from_iter(service.roles.iter().map(|(role, holders)| format!("{role}={holders}"))));
+        let roles = few(service.roles.iter().map(|(role, holders)| format!("{role}={holders}")));
         let cells: [&dyn Display; 6] = [&service.name, &state, &share, &endpoints, &not_up, &roles];
         table.row(&Vec::from_iter(cells.into_iter().take(titles.len())));
     }

@@ -58,7 +58,13 @@ impl Answers<'_> {
             bytes.extend((POINTER | QUESTION_OFFSET).to_be_bytes());
             match &srv_domain {
                 Some(domain) => {
-                    push_srv(&mut bytes, &mut additionals, *address, self.weights.get(index).copied(), domain)
+                    push_srv(
+                        &mut bytes,
+                        &mut additionals,
+                        *address,
+                        self.weights.get(index).copied(),
+                        domain,
+                    );
                 }
                 None => push_address(&mut bytes, address.ip()),
             }

@@ -58,7 +58,7 @@ impl CredentialFiles {
     }
 
     fn tls(&self) -> Result<ClientConfig, CredentialFileError> {
-        let ca = CredentialFile::new("--ca", self.ca.as_deref().unwrap_or(Path::new("")));
+        let ca = CredentialFile::new("--ca", self.ca.as_deref().unwrap_or_else(|| Path::new("")));
         let provider = cluster_sdk::tls::provider().map_err(|error| ca.error(error))?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -115,7 +115,7 @@ impl Notifications {
         {
             return;
         }
-        future::pending().await
+        future::pending::<()>().await;
     }
 }
 

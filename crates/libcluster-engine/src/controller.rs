@@ -74,7 +74,7 @@ pub const ISOLATED_HELP: &str =
 #[derive(Debug)]
 pub struct Controller {
     membership: Membership,
-    instances: BTreeMap<PluginId, SupervisedPlugin>,
+    plugins: BTreeMap<PluginId, SupervisedPlugin>,
     /// Topologies that have only seeds, and have yet to be started.
     due_without_strategy: Vec<TopologyName>,
     ctx: Context,
@@ -134,7 +134,7 @@ impl Controller {
         };
         let mut controller = Self {
             membership: Membership::new(options, now),
-            instances: BTreeMap::new(),
+            plugins: BTreeMap::new(),
             due_without_strategy: Vec::new(),
             ctx: Context { mailbox: Arc::new(Mailbox::new(waker)), status: Arc::default(), locals, counters },
             random,
@@ -316,9 +316,9 @@ impl Controller {
     }
 
     fn next_due(&self) -> Option<Instant> {
-        let starts = self.instances.values().filter_map(SupervisedPlugin::due);
+        let starts = self.plugins.values().filter_map(SupervisedPlugin::due);
         let stopping = self.stopping.iter().map(|(_, until)| *until);
-        let paced = self.instances.values().filter_map(|instance| instance.pacer.due());
+        let paced = self.plugins.values().filter_map(|instance| instance.pacer.due());
         let own = starts
             .chain(stopping)
             .chain(paced)

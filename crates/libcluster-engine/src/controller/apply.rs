@@ -80,7 +80,7 @@ impl Controller {
         for name in previous.topologies.keys().filter(|name| !desired.topologies.contains_key(*name)) {
             self.remove_topology(name, added.clone(), now);
         }
-        for instance in self.instances.values_mut() {
+        for instance in self.plugins.values_mut() {
             let topologies = instance.spec.topologies.iter().filter_map(|name| desired.topologies.get(name));
             instance
                 .set_members_max(topologies.map(|it| it.members_max.get()).fold(0, usize::saturating_add));
@@ -103,13 +103,13 @@ impl Controller {
         let runs_usable_version = self.active.connectors.get(&id).is_some_and(|it| it.plugin.is_usable());
         if !desired.plugin.is_usable()
             && runs_usable_version
-            && let Some(instance) = self.instances.get_mut(&instance_id)
+            && let Some(instance) = self.plugins.get_mut(&instance_id)
         {
             return instance.set_topologies(&desired.topologies);
         }
 
         let before = self.active.connectors.insert(id, desired.clone());
-        let (Some(instance), Some(before)) = (self.instances.get_mut(&instance_id), before) else {
+        let (Some(instance), Some(before)) = (self.plugins.get_mut(&instance_id), before) else {
             if desired.attaches() {
                 self.ctx.locals.anchor_mut().await_connector(id, &desired.plugin.name);
             }
@@ -119,7 +119,7 @@ impl Controller {
                 RestartPolicy::ALWAYS,
                 now.instant,
             );
-            self.instances.insert(instance_id, instance);
+            self.plugins.insert(instance_id, instance);
             return;
         };
 
@@ -154,7 +154,7 @@ impl Controller {
 
         let id = PluginId::Strategy(name.clone());
         if change == TopologyChange::Kept {
-            let Some(instance) = self.instances.get_mut(&id) else { return };
+            let Some(instance) = self.plugins.get_mut(&id) else { return };
             // A reload revives a strategy that we gave up on, since the cause may have been fixed. With another limit, it
             // has to send a refused list again.
             if !instance.has_given_up() && instance.spec.lists == Lists::of(desired) {
@@ -164,16 +164,16 @@ impl Controller {
         }
 
         self.ctx.status.add(name.clone(), TopologyStats::of(desired));
-        match (PluginSpec::of_strategy(name, desired), self.instances.get_mut(&id)) {
+        match (PluginSpec::of_strategy(name, desired), self.plugins.get_mut(&id)) {
             (Some(spec), Some(instance)) => {
                 instance.replace(spec, desired.restart, now.instant);
                 self.membership.strategy_stopped(name, now);
             }
             (Some(spec), None) => {
-                self.instances.insert(id, SupervisedPlugin::new(spec, desired.restart, now.instant));
+                self.plugins.insert(id, SupervisedPlugin::new(spec, desired.restart, now.instant));
             }
             (None, _) => {
-                self.stop_instance(&id, now);
+                self.stop_plugin(&id, now);
                 self.due_without_strategy.push(name.clone());
             }
         }
@@ -191,7 +191,7 @@ impl Controller {
         let deadline = now.instant + REPORT_AWAITED_MAX;
         self.active.removals.insert(name.clone(), PendingRemoval { awaited, deadline });
         // The node keeps running, so the strategy must not tell the others that it's leaving.
-        self.stop_instance(&PluginId::Strategy(name.clone()), now);
+        self.stop_plugin(&PluginId::Strategy(name.clone()), now);
     }
 
     /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.
@@ -204,7 +204,7 @@ impl Controller {
         for id in self.active.take_unused_connectors() {
             self.ctx.locals.anchor_mut().remove_connector(id);
             self.membership.remove_connector(id, now);
-            self.stop_instance(&PluginId::Connector(id), now);
+            self.stop_plugin(&PluginId::Connector(id), now);
         }
     }
 }

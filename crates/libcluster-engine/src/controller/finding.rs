@@ -30,21 +30,20 @@ impl Controller {
     pub(super) fn apply_finders(&mut self, previous: &DesiredState, now: Now) {
         for name in previous.finders.keys() {
             if !self.active.desired.finders.contains_key(name) {
-                self.stop_instance(&PluginId::Finder(name.clone()), now);
+                self.stop_plugin(&PluginId::Finder(name.clone()), now);
             }
         }
 
         for (name, finder) in &self.active.desired.finders {
             let spec = PluginSpec::of_finder(name, finder);
-            match self.instances.get_mut(&spec.id) {
+            match self.plugins.get_mut(&spec.id) {
                 Some(running)
                     if running.spec.plugin.has_same_options(&spec.plugin)
                         && running.spec.plugin.code == spec.plugin.code => {}
                 Some(running) => running.replace(spec, RestartPolicy::ALWAYS, now.instant),
                 None => {
                     let id = spec.id.clone();
-                    self.instances
-                        .insert(id, SupervisedPlugin::new(spec, RestartPolicy::ALWAYS, now.instant));
+                    self.plugins.insert(id, SupervisedPlugin::new(spec, RestartPolicy::ALWAYS, now.instant));
                 }
             }
         }

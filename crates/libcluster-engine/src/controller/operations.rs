@@ -64,7 +64,7 @@ impl Controller {
     /// Passes an effect to its connector, or fails it if it has no `permission`.
     fn submit(&mut self, effect: Effect, permission: Result<(), Reason>, now: Now) {
         let (connector, operation) = identity(&effect);
-        let running = self.instances.get(&PluginId::Connector(connector)).and_then(SupervisedPlugin::running);
+        let running = self.plugins.get(&PluginId::Connector(connector)).and_then(SupervisedPlugin::running);
         let (request, deadline) = match effect {
             Effect::Connect { node, deadline, .. } => (Operation::Connect(node), deadline),
             Effect::Disconnect { node, deadline, only_if_dead: true, .. } => {

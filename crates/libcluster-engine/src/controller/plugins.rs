@@ -26,7 +26,7 @@ impl Controller {
         let mut failed = Vec::new();
 
         // Connectors sort last but start first, because they're needed as soon as a node is known.
-        for instance in self.instances.values_mut().rev() {
+        for instance in self.plugins.values_mut().rev() {
             if instance.due().is_none_or(|due| due > now.instant) {
                 continue;
             }
@@ -73,7 +73,7 @@ impl Controller {
 
         for (start, event) in drained.events {
             let has_exited = matches!(event, PluginEvent::Exited(_));
-            match self.instances.values_mut().find(|instance| instance.is_live(start)) {
+            match self.plugins.values_mut().find(|instance| instance.is_live(start)) {
                 Some(instance) if has_exited && is_stopping => instance.detach(),
                 Some(instance) if instance.is_current(start) => {
                     let id = instance.spec.id.clone();
@@ -104,7 +104,7 @@ impl Controller {
     /// Handles the events that came too fast, and whose turn has come.
     pub(super) fn handle_paced(&mut self, now: Now) {
         let mut due = Vec::new();
-        for (id, instance) in &mut self.instances {
+        for (id, instance) in &mut self.plugins {
             due.extend(instance.pacer.take_due(now.instant).into_iter().map(|event| (id.clone(), event)));
         }
         for (id, event) in due {
@@ -113,7 +113,7 @@ impl Controller {
     }
 
     fn on_reports(&mut self, mut reports: BTreeMap<PluginId, PendingReports>, now: Now) {
-        reports.retain(|id, pending| self.instances.get(id).is_some_and(|it| it.is_current(pending.start)));
+        reports.retain(|id, pending| self.plugins.get(id).is_some_and(|it| it.is_current(pending.start)));
         let has_found = reports.keys().any(|id| matches!(id, PluginId::Finder(_)));
 
         for (id, pending) in reports {
@@ -204,7 +204,7 @@ impl Controller {
     }
 
     fn on_sign(&mut self, id: &PluginId, sign: Sign, now: Now) {
-        let Some(instance) = self.instances.get_mut(id) else { return };
+        let Some(instance) = self.plugins.get_mut(id) else { return };
         let before = instance.proof_of_running;
         instance.proof_of_running = before.after(sign, now.instant);
 
@@ -216,7 +216,7 @@ impl Controller {
     /// Tells other threads how fit each topology's strategy and connector are.
     pub(super) fn publish_fitness(&self) {
         let mut proof_of_running = Vec::new();
-        for instance in self.instances.values() {
+        for instance in self.plugins.values() {
             proof_of_running.extend(
                 instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.proof_of_running)),
             );
@@ -236,7 +236,7 @@ impl Controller {
     /// Handles an instance's exit, or a failed start.
     fn on_exit(&mut self, id: &PluginId, exit: &ExitReason, now: Now) {
         let random = self.random.f64();
-        let Some(instance) = self.instances.get_mut(id) else {
+        let Some(instance) = self.plugins.get_mut(id) else {
             return;
         };
 
@@ -268,8 +268,8 @@ impl Controller {
     }
 
     /// Stops an instance for good. The node itself keeps running, so nothing is announced.
-    pub(super) fn stop_instance(&mut self, id: &PluginId, now: Now) {
-        if let Some(mut instance) = self.instances.remove(id) {
+    pub(super) fn stop_plugin(&mut self, id: &PluginId, now: Now) {
+        if let Some(mut instance) = self.plugins.remove(id) {
             instance.stop(StopReason::Restart);
             if instance.is_running() {
                 self.stopping.push((instance, now.instant + STOP_MAX));

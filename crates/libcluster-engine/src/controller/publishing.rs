@@ -23,7 +23,7 @@ impl Controller {
         if self.published_local != *local {
             self.published_local.clone_from(local);
             self.ctx.status.set_node(local.name.clone());
-            for (plugin, _) in self.instances.values().filter_map(SupervisedPlugin::running) {
+            for (plugin, _) in self.plugins.values().filter_map(SupervisedPlugin::running) {
                 plugin.update(local);
             }
         }

@@ -147,7 +147,7 @@ impl Controller {
                 self.stop_strategies(reason, now);
             }
             Stage::Exits { kind, deadline } => {
-                if self.instances.values().any(|it| is_awaited(it, kind)) && now.instant < deadline {
+                if self.plugins.values().any(|it| is_awaited(it, kind)) && now.instant < deadline {
                     return false;
                 }
                 self.end_exits(kind, now);
@@ -164,26 +164,26 @@ impl Controller {
             }
             self.publish(now);
         }
-        self.stop_instances(ExportKind::Strategy, reason, now);
+        self.stop_plugins(ExportKind::Strategy, reason, now);
     }
 
     /// Gives the strategies or the connectors [`STOP_MAX`] to exit.
-    fn stop_instances(&mut self, kind: ExportKind, reason: StopReason, now: Now) {
-        for instance in self.instances.values_mut().filter(|it| it.spec.plugin.kind == kind) {
+    fn stop_plugins(&mut self, kind: ExportKind, reason: StopReason, now: Now) {
+        for instance in self.plugins.values_mut().filter(|it| it.spec.plugin.kind == kind) {
             instance.stop(reason);
         }
         self.stage = Stage::Exits { kind, deadline: now.instant + STOP_MAX };
     }
 
     fn end_exits(&mut self, kind: ExportKind, now: Now) {
-        for instance in self.instances.values_mut().filter(|it| is_awaited(it, kind)) {
+        for instance in self.plugins.values_mut().filter(|it| is_awaited(it, kind)) {
             warn!(instance = instance.spec.label(), "instance did not stop in time; exiting without it");
             instance.detach();
         }
 
         match kind {
             // Connectors are always told `Leave`, because `Restart` would promise them a successor in this daemon.
-            ExportKind::Strategy => self.stop_instances(ExportKind::Connector, StopReason::Leave, now),
+            ExportKind::Strategy => self.stop_plugins(ExportKind::Connector, StopReason::Leave, now),
             ExportKind::Connector => {
                 self.stage = Stage::Stopped;
                 self.outputs.push_back(Output::Stopped);
