@@ -47,7 +47,8 @@ fn long_the_installed_program_links_our_strategies_and_the_bare_one_none() {
         Vec::from_iter(names.filter(|name| name.starts_with("strategy-")))
     };
 
-    let ours = ["basic", "dns", "epmd", "gossip", "k8s", "postgres"].map(|name| format!("strategy-{name}"));
+    let ours = ["basic", "dns", "docker", "epmd", "gossip", "k8s", "postgres"]
+        .map(|name| format!("strategy-{name}"));
     assert_eq!(strategies("cluster-host"), ours);
     assert_eq!(strategies("cluster-host-bare"), [""; 0]);
 }

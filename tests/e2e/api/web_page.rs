@@ -20,7 +20,7 @@ use test_support::{free_port, http::Client, write_file};
 
 use crate::harness::{
     browser::Browser,
-    host::{BASIC, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+    host::{BASIC, Host, Launch, Plugins, private_directory},
 };
 
 /// A daemon whose API listens on a TCP port, so that a browser can open the page.
@@ -90,18 +90,24 @@ impl WebHost {
         web_host
     }
 
+    /// Starts one that also has its Unix socket, through which commands may change it.
+    fn start_with_socket(plugins: &Plugins, config: String) -> Self {
+        let port = free_port();
+        let starter =
+            ["sh", "-c", &format!("exec \"$@\" --listen 127.0.0.1:{port}"), "sh"].map(str::to_owned).into();
+        let host =
+            Host::start(Launch { config, plugins: plugins.path().to_owned(), starter, ..Launch::default() });
+        let web_host = Self { host, port };
+        web_host.wait_ready();
+        web_host
+    }
+
     fn wait_ready(&self) {
         self.host.wait_for("the API to respond", || Client::port(self.port).get("/v1/topologies").ok());
     }
 
     fn address(&self) -> String {
         format!("http://127.0.0.1:{}/", self.port)
-    }
-
-    /// Runs a command against the daemon, and returns what it prints.
-    fn cli(&self, command: &str) -> String {
-        let api = format!("http://127.0.0.1:{}", self.port);
-        outcome(&cluster_host(&Vec::from_iter(command.split(' ').chain(["--api", &api])))).1
     }
 
     /// Opens the page in a new browser, and waits for its verdict.

@@ -30,8 +30,7 @@ impl Site {
             let address = format!("127.0.0.{number}");
             tool("ip", &["address", "replace", &format!("{address}/8"), "dev", "lo"], "");
             let mut lines = vec![format!(
-                "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1']\nfailure_detector.bind = '{address}'\n\
-                 api.allow_writes = true"
+                "cluster = 'shop'\nsecret = 'the secret of the tests'\nseeds = ['127.0.0.1']\nfailure_detector.bind = '{address}'"
             )];
             for (port, name) in (8080..).zip(SERVICES) {
                 lines.push(format!("[services.{name}]\ninterface = '{address}'\nport = {port}"));
@@ -41,7 +40,7 @@ impl Site {
         };
         let application = TcpListener::bind("127.0.0.3:8083").ok();
         let plugins = Plugins::with(&[]);
-        let first = WebHost::start(&plugins, config(1));
+        let first = WebHost::start_with_socket(&plugins, config(1));
         let others = [2, 3].map(|number| {
             Host::start(Launch {
                 config: config(number),
@@ -83,7 +82,7 @@ fn long_a_dead_daemon_is_one_cause_and_stays_above_a_later_failure() {
         site.wait_causes(&[exited, failed]);
         site.browser.save_screenshot("causes");
 
-        let status = site.first.cli("status");
+        let status = outcome(&site.first.host.cli("status")).1;
         let lines = Vec::from_iter(status.lines().filter_map(|line| line.strip_prefix("warn  members: ")));
         assert!(
             matches!(lines[..], [first, second] if first == exited && second.starts_with(failed)),
@@ -123,7 +122,7 @@ fn long_a_hold_names_its_machine_and_its_reason_and_is_no_drain() {
             "not up: api@",
         ]);
 
-        site.first.cli("hold --reason kernel");
+        site.first.host.cli("hold --reason kernel");
         browser.wait_text("#causes", "127.0.0.1: this machine is held for maintenance: kernel");
         browser.save_screenshot("hold-here");
     });
