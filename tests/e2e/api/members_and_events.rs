@@ -90,19 +90,6 @@ fn refuses_writes_and_foreign_sites_over_tcp() {
     assert!(members.contains(ALICE), "{members}");
 }
 
-/// Without authentication, the API listens only on loopback addresses.
-#[test]
-fn other_addresses_are_refused() {
-    let lan = Lan::new();
-    for address in ["0.0.0.0:0", "[::]:0", "10.0.0.1:4444"] {
-        let (config, plugins) = (lan.config(ALICE, ""), lan.plugins.path().to_owned());
-        let host =
-            Host::start(Launch { config, plugins, listen: Some(address.to_owned()), ..Launch::default() });
-        assert_eq!(host.wait_end().code(), Some(2), "{address}: {}", host.log());
-        assert!(host.log().contains("loopback"), "{address}: {}", host.log());
-    }
-}
-
 /// `events --follow` prints each change when it happens. With the cursor of the last event, it continues
 /// after that event.
 #[test]

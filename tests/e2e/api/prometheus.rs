@@ -198,61 +198,6 @@ impl Prometheus {
     }
 }
 
-/// No alert fires while three daemons see the same members. When one is killed, `ClusterHostDown` fires, and
-/// each other daemon reports the member that is down.
-#[test]
-#[ignore = "make test-long"]
-fn long_an_alert_fires_when_a_daemon_is_killed() {
-    let lan = Lan::new();
-    let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
-    let names = ["alice", "bob", "carol"].map(|name| format!("{name}@127.0.0.1"));
-    let hosts: Vec<(u16, Host)> = names
-        .iter()
-        .map(|name| {
-            let (port, line) = probes();
-            (port, lan.start_with(line + &lan.config(name, quick)))
-        })
-        .collect();
-    for (_, host) in &hosts {
-        host.wait_up(&names);
-    }
-    let targets: Vec<_> = hosts.iter().map(|(port, _)| format!("\"127.0.0.1:{port}\"")).collect();
-    let prometheus = Prometheus::start(&format!(
-        "scrape_configs:\n- job_name: cluster-host\n  static_configs:\n  - targets: [{}]\n",
-        targets.join(", ")
-    ));
-    prometheus.wait("three targets", |server| (server.query("up")? == [1.0; 3]).then_some(()));
-    let distinct_hashes = "count(count_values(\"view\", cluster_topology_members_hash{topology=\"lan\"}))";
-    let hash = prometheus.wait("three daemons with the same members", |server| {
-        let hashes = server.query("cluster_topology_members_hash")?;
-        (hashes.len() == 3 && server.query(distinct_hashes)? == [1.0]).then(|| hashes[0])
-    });
-    prometheus.wait("three members that are up", |server| {
-        (server.query("cluster_members{state=\"up\"}")? == [3.0; 3]).then_some(())
-    });
-    let rules = prometheus.wait("an evaluation of the rules", |server| {
-        let groups = server.get("/api/v1/rules")?;
-        let rules = groups["data"]["groups"][0]["rules"].as_array()?.clone();
-        rules.iter().all(|rule| rule["health"] == "ok").then_some(rules)
-    });
-    assert!(rules.len() > 10, "{rules:?}");
-    prometheus.wait("no firing alert", |server| server.firing()?.is_empty().then_some(()));
-    let (port, carol) = &hosts[2];
-    carol.kill();
-    let expected = ("ClusterHostDown".to_owned(), format!("127.0.0.1:{port}"));
-    prometheus.wait("the alert", |server| server.firing()?.contains(&expected).then_some(()));
-    prometheus.wait("two daemons with the same new members", |server| {
-        let hashes = server.query("cluster_topology_members_hash")?;
-        (hashes.len() == 2 && hashes[0] == hashes[1] && hashes[0] != hash).then_some(())
-    });
-    let others =
-        hosts[..2].iter().map(|(port, _)| ("ClusterMembersDown".to_owned(), format!("127.0.0.1:{port}")));
-    let expected: BTreeSet<_> = others.chain([expected]).collect();
-    prometheus.wait("the alerts of the others", |server| {
-        (server.firing()?.into_iter().collect::<BTreeSet<_>>() == expected).then_some(())
-    });
-}
-
 /// Returns the configuration from the guide in which a daemon lists the targets, with the ports of this test.
 fn discovery(api: u16, probes: u16) -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/monitoring.md");

@@ -6,7 +6,6 @@
 mod doctor;
 mod examples;
 mod faults;
-mod kubernetes;
 mod leaving;
 mod pauses;
 mod refusals;

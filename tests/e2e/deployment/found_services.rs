@@ -224,7 +224,7 @@ fn a_table_with_a_wrong_strategy_only_fails_itself() {
     machine.wait_status("its last list stands: daemons");
 }
 
-/// The server counts connections, as MariaDB does before it blocks a host.
+/// The server counts connections, as a database does before it blocks a host.
 #[test]
 #[cfg(target_os = "linux")]
 fn without_a_check_each_run_of_an_application_gets_one_connection() {

@@ -195,11 +195,6 @@ impl Lab {
         vec!["nsenter".to_owned(), format!("--net=/run/netns/n{host}"), "--".to_owned()]
     }
 
-    /// Starts a daemon on each machine. They discover each other, but make no connections.
-    pub(crate) fn start_all(&self, options: &str) -> Vec<Host> {
-        self.all().map(|host| self.start(host, options, "connect = \"none\"")).collect()
-    }
-
     /// Adds a cable that bypasses the switch. Each end is a machine, with the name of its new interface.
     pub(crate) fn add_link(&self, (machine, name): (usize, &str), (peer, peer_name): (usize, &str)) {
         ip(machine, &format!("link add {name} up type veth peer name {peer_name} netns n{peer}"));

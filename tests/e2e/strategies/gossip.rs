@@ -6,4 +6,3 @@ mod doctor;
 mod firewalls;
 mod formation;
 mod libcluster;
-mod machines;

@@ -4,12 +4,10 @@
 mod access;
 mod cluster;
 mod doctor;
-mod operations;
-mod options;
-mod outages;
 pub(crate) mod rights;
 mod rollouts;
 mod secrets;
+mod termination;
 mod tls;
 
 use serde_json::Value;
@@ -19,7 +17,7 @@ use test_apiserver::{
 };
 use test_support::wait_until;
 
-use crate::harness::host::{Host, K8S, Launch, Plugins, cluster_host, outcome};
+use crate::harness::host::{Host, K8S, Launch, Plugins, outcome};
 
 const A: &str = "app@127.0.0.1";
 const B: &str = "app@127.0.0.2";

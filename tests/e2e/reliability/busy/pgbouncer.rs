@@ -42,8 +42,7 @@ fn the_pool_follows_a_switchover_and_the_death_of_the_primary() {
         // Without the recipe's timeouts, PgBouncer 1.18 waits 15 s for the dead machine.
         lab.filter(2, "drop");
         promote(1);
-        let taken = within(4, || wait_for_queries(lab, 1));
-        println!("queries reached the new primary after {taken:?}");
+        within(4, || wait_for_queries(lab, 1));
     });
 }
 

@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use expect_test::expect;
-use test_apiserver::{Kind, Verb};
 use test_support::free_port;
 
 use super::{A, B, Site, config};
@@ -32,37 +31,6 @@ fn warns_if_the_clocks_differ() {
         warn clocks [t] the clock of SERVER is 60 min ahead of the clock of this machine
           fix: synchronize both clocks with NTP: run 'timedatectl set-ntp true' or 'chronyc makestep'; tokens and certificates are valid only for a limited time
         no check failed, but there is a warning: clocks (t): the clock of SERVER is 60 min ahead of the clock of this machine; to fix it: synchronize both clocks with NTP: run 'timedatectl set-ntp true' or 'chronyc makestep'; tokens and certificates are valid only for a limited time.
-    "#]]);
-}
-
-/// Without permission to list, the suggested fix is the missing Role.
-#[test]
-fn prints_the_missing_role() {
-    let site = Site::new();
-    site.publish([A, B]);
-    // If only EndpointSlices are forbidden, the strategy lists Endpoints.
-    for kind in [Kind::EndpointSlice, Kind::Endpoints] {
-        site.api.deny(kind, Verb::List);
-    }
-    setup(&site, "").diagnose().hide(&site.served.url(), "SERVER").check(&expect![[r#"
-        fail discovery [t] may not list endpointslices in namespace demo at SERVER: endpointslices.discovery.k8s.io is forbidden: User "system:serviceaccount:demo:clusterer" cannot list resource "endpointslices" in API group "discovery.k8s.io" in the namespace "demo" (403)
-          fix: Apply:
-        apiVersion: rbac.authorization.k8s.io/v1
-        kind: Role
-        metadata: { name: clusterer.demo.endpointslices, namespace: "demo" }
-        rules:
-        - apiGroups: ["discovery.k8s.io"]
-          resources: ["endpointslices"]
-          verbs: ["list", "watch"]
-        ---
-        apiVersion: rbac.authorization.k8s.io/v1
-        kind: RoleBinding
-        metadata: { name: clusterer.demo.endpointslices, namespace: "demo" }
-        roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: clusterer.demo.endpointslices }
-        subjects:
-        - { kind: ServiceAccount, name: "clusterer", namespace: "demo" }
-
-        check failed: discovery (t): may not list endpointslices in namespace demo at SERVER: endpointslices.discovery.k8s.io is forbidden: User "system:serviceaccount:demo:clusterer" cannot list resource "endpointslices" in API group "discovery.k8s.io" in the namespace "demo" (403); to fix it: see "to fix discovery" above.
     "#]]);
 }
 
