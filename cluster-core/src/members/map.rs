@@ -8,7 +8,8 @@ use std::{
 };
 
 use cluster_types::{
-    INACTIVE_ROLES_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName,
+    DAEMON_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE,
+    TopologyName,
 };
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 
@@ -42,6 +43,8 @@ enum Key<'a> {
     State(MemberState),
     Topology(&'a TopologyName),
     Service(String),
+    /// The daemon that runs the member as one of its services.
+    Daemon(&'a str),
     Label(String),
     /// An item in one of the [`LISTS`], among the members with the same attribute `service`.
     Item {
@@ -103,6 +106,11 @@ impl MemberMap {
         let is_instance =
             move |member: &&Arc<Member>| member.services().any(|it| it.eq_ignore_ascii_case(service));
         self.find(&Key::service(service)).filter(is_instance)
+    }
+
+    /// Returns the members that the daemon with this node name runs as its services.
+    pub fn run_by<'a>(&'a self, daemon: &str) -> impl Iterator<Item = &'a Arc<Member>> {
+        self.find(&Key::Daemon(daemon)).filter(move |member| member.attributes.has(DAEMON_ATTRIBUTE, daemon))
     }
 
     /// Returns the members that a topology reports.
@@ -269,6 +277,7 @@ fn identity_keys(member: &Member) -> Vec<Key<'_>> {
     keys.extend(member.is_local().then_some(Key::Local));
     keys.extend(member.topologies.iter().map(|report| Key::Topology(&report.name)));
     keys.extend(member.services().map(Key::service));
+    keys.extend(member.attributes.get(DAEMON_ATTRIBUTE).map(Key::Daemon));
 
     let service = member.attributes.get(SERVICE_ATTRIBUTE);
     for list in LISTS {

@@ -8,7 +8,7 @@ use std::{
 
 use cluster_client::MemberFilter;
 use cluster_core::{
-    Cursor, Delivery, Event, EventKind, EventLog, Member, MemberMap, MemberState, NodeName,
+    Cursor, DAEMON_ATTRIBUTE, Delivery, Event, EventKind, EventLog, Member, MemberMap, MemberState, NodeName,
     SERVICE_ATTRIBUTE, Snapshot, Start,
 };
 
@@ -54,7 +54,7 @@ impl Listed {
 type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Member>> + 'a>;
 
 /// Returns the members that match a filter, in the order of their names. It only looks at those in the filter's service,
-/// topology or states, whichever are the fewest.
+/// daemon, topology or states, whichever are the fewest.
 pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &'a MemberFilter) -> Vec<&'a Arc<Member>> {
     let members = &snapshot.members;
     let census = members.census();
@@ -62,6 +62,9 @@ pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &'a MemberFilter) -> 
 
     for (_, service) in filter.attributes.iter().filter(|(key, _)| key == SERVICE_ATTRIBUTE) {
         choices.push((census.service(service).instances, Box::new(members.instances(service))));
+    }
+    for (_, daemon) in filter.attributes.iter().filter(|(key, _)| key == DAEMON_ATTRIBUTE) {
+        choices.push((members.run_by(daemon).count(), Box::new(members.run_by(daemon))));
     }
     for topology in &filter.topologies {
         let others = members.reported_by(topology).filter(|member| !member.is_self);
@@ -178,8 +181,9 @@ mod tests {
                 topology,
                 cluster_core::ConnectionState::None,
             );
-            member.attributes =
-                [("service", if number % 11 == 0 { "db" } else { "web" })].into_iter().collect();
+            let service = if number % 11 == 0 { "db" } else { "web" };
+            let daemon = ["a@h", "b@h", "c@h"][number % 3];
+            member.attributes = [("service", service), ("daemon_node", daemon)].into_iter().collect();
             member.is_self = number == 14;
             member
         });
@@ -193,6 +197,8 @@ mod tests {
             "topology=few&topology=most",
             "service=DB&topology=most",
             "service=web&state=down",
+            "attribute=daemon_node=a@h",
+            "attribute=daemon_node=b@h&service=web",
         ] {
             let mut filter = MemberFilter::default();
             for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
