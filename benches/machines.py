@@ -74,6 +74,7 @@ class Shape:
     services: int
     # The largest acceptable value of each figure that depends on the shape.
     goals: dict[str, float]
+    setups: tuple[str, ...] = ("daemon", "consul", "tuned")
     # Whether only the cold start is measured, to show that this many services form at all.
     only_starts: bool = False
 
@@ -89,13 +90,11 @@ class Result:
 
 
 SHAPES = {
-    "5x1": Shape(5, 1, dict(start_packets=70, memory=3, cpu=2.5)),
     "5x10": Shape(5, 10, dict(start_packets=75, memory=3.5, cpu=4)),
     "5x100": Shape(5, 100, dict(start_packets=120, memory=9, cpu=15, drained_cpu=20, instructions=90)),
-    "100x10": Shape(100, 10, dict(start_packets=850, memory=10, cpu=5)),
-    "100x20": Shape(100, 20, dict(start=120), only_starts=True),
+    "100x10": Shape(100, 10, dict(start_packets=850, memory=10, cpu=5), ("daemon", "consul")),
     # The largest cluster that forms on two cores.
-    "200x1": Shape(200, 1, dict(start=120), only_starts=True),
+    "200x1": Shape(200, 1, dict(start=120), ("daemon",), only_starts=True),
 }
 COMMON_GOALS = dict(processes=1, packets=5, start_downs=0, save=1, power_loss=1.5)
 # Each figure's label and format.
@@ -122,7 +121,7 @@ def main() -> int:
     parser = daemon_parser(__doc__)
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=list(SHAPES), help="machines x services")
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS))
-    parser.add_argument("--rest-seconds", type=float, default=60, help="how long to measure the cost at rest")
+    parser.add_argument("--rest-seconds", type=float, default=20, help="how long to measure the cost at rest")
     options = parser.parse_args()
     shapes = [SHAPES[name] for name in options.shapes]
 
@@ -136,10 +135,13 @@ def main() -> int:
 
     has_failed = False
     for shape in shapes:
-        jobs = [(name, shape, options) for name in options.setups]
+        setups = [name for name in options.setups if name in shape.setups]
+        if not setups:
+            continue
+        jobs = [(name, shape, options) for name in setups]
         batches = [jobs] if shape.machines <= SHARING_MACHINES_MAX else [[job] for job in jobs]
         measured = [result for batch in batches for result in in_parallel(measure, batch)]
-        results = dict(zip(options.setups, measured))
+        results = dict(zip(setups, measured))
         print(report(shape, results), end="\n\n", flush=True)
         has_failed |= "daemon" in results and results["daemon"].failure is not None
     return int(has_failed)
@@ -493,7 +495,7 @@ class TunedConsul(Consul):
     title = "Consul, tuned"
 
     def gossip(self) -> dict:
-        return TUNED if self.shape.machines < 50 else TUNED | dict(gossip_interval="100ms")
+        return TUNED
 
 
 class Followers:

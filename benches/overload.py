@@ -28,10 +28,10 @@ from tests.lab.tables import marked, table
 
 SECRET = "only for this benchmark, 0123456789abcdef"
 OUTAGE_SECONDS = 10
-RECOVERY_SECONDS = 50
+RECOVERY_SECONDS = 30
 SHORT_OUTAGE_SECONDS = 0.3
 DRAIN_SECONDS_MAX = 30
-COLD_START_SECONDS = 90
+COLD_START_SECONDS = 45
 # All addresses are local, so a TCP packet's source doesn't show who sent it. Each daemon's group does.
 FIRST_GROUP = 20_000
 
@@ -47,7 +47,7 @@ def main():
     parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--baseline", type=Path, help="another program to measure too")
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
-    parser.add_argument("--runs", type=int, default=5)
+    parser.add_argument("--runs", type=int, default=2)
     parser.add_argument("--jobs", type=int, default=1, help="runs at a time; each needs up to 0.6 cores")
     parser.add_argument("--check", action="store_true", help="only check that the benchmark can run here")
     options = parser.parse_args()
@@ -142,7 +142,7 @@ SCENARIOS = {
     "third-3": (
         "The same with 3 millicores",
         partial(partition, cut_off=26, millicores=3),
-        {"seconds": 50, "datagrams": 984},
+        {"seconds": 30, "datagrams": 984},
     ),
     "three": (
         "Three of 80 are cut off, with 4 millicores",

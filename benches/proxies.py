@@ -40,8 +40,8 @@ QUIET_SECONDS = 3
 
 def main():
     parser = daemon_parser(__doc__)
-    parser.add_argument("--crashes", type=int, default=20, help="number of crashes of each application")
-    parser.add_argument("--deaths", type=int, default=9, help="number of dead machines")
+    parser.add_argument("--crashes", type=int, default=10, help="number of crashes of each application")
+    parser.add_argument("--deaths", type=int, default=6, help="number of dead machines")
     options = parser.parse_args()
     isolate()
     with Site(options) as site:

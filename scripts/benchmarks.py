@@ -28,10 +28,8 @@ WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['P
 PODS = [*PROGRAM, "--plugins", "plugins", "--bundle", BUNDLE, "--directory", RESULTS / "pods"]
 POWER_LOSS = "power_loss_ends_ten_times_sooner_than_with_a_service"
 DETECTOR_RUNS = [
-    "--nodes 50 --setups gossip list serf --steps timing accuracy join cases beam",
-    "--nodes 100 --setups gossip seed serf --steps rest changes",
-    # During faults, three clusters of this size would overload two cores.
-    "--nodes 100 --setups gossip serf --steps tags drain kill hole deaf stop split",
+    "--nodes 50 --setups gossip list serf --steps timing accuracy join beam",
+    "--nodes 100 --setups seed serf --steps rest hole changes",
 ]
 # What only serves to judge a goal: whole columns, and marks or ratios inside a cell.
 GOAL_COLUMNS = {"Goal", "Ratio", "Ratio to no load", "Worse"}

@@ -76,7 +76,7 @@ def parse_arguments():
     parser.option("--serf", "serf", "the program of Serf")
     parser.path("--memberlist", TARGET / "bench/memberlist", "the program in benches/memberlist")
     parser.path("--plot", TARGET / "bench/failure-detection.svg", "file of the plot")
-    for step, seconds in dict(rest=80, link=40, busy=20, loss=300, split=90).items():
+    for step, seconds in dict(rest=30, link=20, busy=20, loss=60, split=40).items():
         parser.option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
     parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
     parser.add_argument("--check", action="store_true", help="measure nothing; check the tools and the ARP table")

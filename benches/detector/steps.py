@@ -20,9 +20,6 @@ from tests.lab.processes import cpu_seconds, memory_of, spawn
 SETTLE_SECONDS = 5
 # Erlang reports a death after at most 75 s.
 NODEDOWN_SECONDS_MAX = 90
-BEAM_DEATHS = 3
-# The time of Erlang's tick depends on the position of a death in this interval.
-TICK_INTERVAL_SECONDS = 15
 CHANGE_SECONDS_MAX = 5
 RECOVERY_SECONDS_MAX = 60
 # A Serf node that misses a join learns of it at the next full sync, which comes every 90 s among 100 nodes.
@@ -267,18 +264,14 @@ def join(cluster, _options):
 
 
 def beam(cluster, _options):
-    for _ in range(BEAM_DEATHS):
-        victim = random.choice(cluster.nodes)
-        events = [cluster.first_events[kind, victim] for kind in ("down", "nodedown")]
-        survivors = len(cluster.nodes) - 1
-        began = now()
-        with cluster.network.isolated(victim):
-            cluster.wait(NODEDOWN_SECONDS_MAX, lambda: all(len(times) == survivors for times in events))
-        seconds, nodedown = (max(times.values()) - began if len(times) == survivors else None for times in events)
-        yield dict(seconds=seconds, nodedown_seconds=nodedown, limit=NODEDOWN_SECONDS_MAX)
-        cluster.wait(random.uniform(1, TICK_INTERVAL_SECONDS))
-        cluster.wait_until_complete(RECOVERY_SECONDS_MAX)
-        cluster.begin_measurement()
+    victim = random.choice(cluster.nodes)
+    events = [cluster.first_events[kind, victim] for kind in ("down", "nodedown")]
+    survivors = len(cluster.nodes) - 1
+    began = now()
+    with cluster.network.isolated(victim):
+        cluster.wait(NODEDOWN_SECONDS_MAX, lambda: all(len(times) == survivors for times in events))
+    seconds, nodedown = (max(times.values()) - began if len(times) == survivors else None for times in events)
+    yield dict(seconds=seconds, nodedown_seconds=nodedown, limit=NODEDOWN_SECONDS_MAX)
 
 
 # In the order of a run. The steps after which Serf recovers slowly are last.

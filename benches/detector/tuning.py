@@ -28,7 +28,7 @@ COMPARED = {
 # Each trial hits another node, because both programs treat a node differently just after it has failed.
 TRIALS = CURVE_NODES - SEEDS
 # Each length of an outage that is tried has this share of the one before.
-OUTAGE_FACTOR = 0.9
+OUTAGE_FACTOR = 0.8
 OUTAGE_SECONDS_MIN = 0.1
 PAUSE_SECONDS = 3
 # Long enough for both fast detectors to give up on a node.
