@@ -47,6 +47,7 @@ impl ApplicationCheck {
     /// Checks until the receiver of `events` is dropped.
     async fn repeat(
         self,
+        first: Application,
         mut application: watch::Receiver<Application>,
         events: mpsc::Sender<CheckEvent>,
     ) -> Option<()> {
@@ -56,6 +57,9 @@ impl ApplicationCheck {
         let mut probe = Probe::new(&self.target, Question::Health, &self.checker);
         if health.streak().is_refusal_final {
             probe.watch_for_crash();
+        }
+        if let Some(listening) = probe.listening() {
+            listening.begin(&first);
         }
         let mut scans = self.checker.socket_scans();
         let mut occasion = Occasion::Regular;
@@ -69,6 +73,9 @@ impl ApplicationCheck {
                 health.handle_sockets(port.scan(&mut scans).await);
             }
 
+            if let Some(listening) = probe.listening() {
+                listening.follow(&application.borrow());
+            }
             let attempt = probe.attempt().await;
             if let (true, Some(port)) = (health.needs_sockets_for(&attempt), &self.port) {
                 health.handle_sockets(port.scan(&mut scans).await);
@@ -106,9 +113,10 @@ impl HealthCheck for ApplicationCheck {
         application: watch::Receiver<Application>,
         events: mpsc::Sender<CheckEvent>,
     ) -> BoxFuture<'static, ()> {
-        // The daemon may stop before the checker's thread gets to this check.
-        self.streak.send_replace(Streak::new(&self.target.config, application.borrow().has_passed));
-        self.checker.run(self.clone().repeat(application, events)).map(drop).boxed()
+        // The daemon may stop, or the source fail, before the checker's thread gets to this check.
+        let first = application.borrow().clone();
+        self.streak.send_replace(Streak::new(&self.target.config, first.has_passed));
+        self.checker.run(self.clone().repeat(first, application, events)).map(drop).boxed()
     }
 
     fn passes_last_check(&self) -> BoxFuture<'_, bool> {

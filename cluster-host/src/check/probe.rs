@@ -90,6 +90,12 @@ impl Probe {
         }
     }
 
+    /// Returns the default check of a found service, if this is one.
+    pub(super) fn listening(&mut self) -> Option<&mut ListeningCheck> {
+        let Method::Connection(_, Protocol::Listening(listening)) = &mut self.method else { return None };
+        Some(listening)
+    }
+
     pub(super) async fn attempt(&mut self) -> Attempt {
         let began = clock::now().instant;
         // On the heap, an attempt's state takes no memory between checks.

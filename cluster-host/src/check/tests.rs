@@ -43,7 +43,12 @@ impl Running {
     }
 
     fn of(check: ApplicationCheck, has_passed: bool) -> Self {
-        let application = watch::Sender::new(Application { has_passed, draining: None, sockets: [].into() });
+        let application = watch::Sender::new(Application {
+            has_passed,
+            draining: None,
+            sockets: [].into(),
+            is_list_stale: false,
+        });
         let (sender, events) = mpsc::channel(1);
         tokio::spawn(check.run(application.subscribe(), sender));
         Self { check, application, events }

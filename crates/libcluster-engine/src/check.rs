@@ -75,4 +75,6 @@ pub struct Application {
     pub draining: Draining,
     /// The sockets that it listened on while draining.
     pub sockets: BTreeSet<u64>,
+    /// Whether it was found by a source that is failing now, so that its port may have gone to another program unnoticed.
+    pub is_list_stale: bool,
 }

@@ -239,7 +239,7 @@ impl Driver {
                 }
             }
             Output::RunCheck(key, check, application) => self.checkers.start(key, &*check, application),
-            Output::UpdateCheck(key, application) => self.checkers.set_draining(&key, application),
+            Output::UpdateCheck(key, application) => self.checkers.set_application(&key, application),
             Output::StopCheck(key) => self.checkers.stop(&key),
             Output::RunLastCheck(key, check) => {
                 // The controller waits for every result, so even a check that panics needs one.

@@ -252,3 +252,33 @@ fn without_a_check_each_run_of_an_application_gets_one_connection() {
         machine.wait_state(ONE, Some("down"));
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn without_a_check_a_program_that_takes_the_port_is_no_endpoint_while_the_source_fails() {
+    let mut machine = Machine::start("check.interval = '20ms'");
+    let listeners = [free_port(), free_port()].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
+    let [first, second] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+    let list = [entry("web-1", first.port()), entry("web-2", second.port())];
+    machine.report(&list);
+    machine.host.wait_up(&[DAEMON, ONE, TWO]);
+    write_file(&machine.list, "{ broken");
+    machine.wait_status("its last list stands: found");
+
+    let [ended, _running] = listeners;
+    drop(ended);
+    let _stranger = TcpListener::bind(first).unwrap();
+    let wait_for_refusal = |machine: &Machine| {
+        let is_refused = || member(&machine.host, ONE).to_string().contains("can't say whose");
+        machine.host.wait_for("the new socket's refusal", || is_refused().then_some(()));
+        assert_eq!(endpoints(&machine.host, "web"), [second.to_string()]);
+    };
+    wait_for_refusal(&machine);
+    machine.host.kill_once_saved();
+    machine.host.restart_with_state();
+    wait_for_refusal(&machine);
+
+    // It was the same service after all.
+    machine.report(&list);
+    machine.host.wait_up(&[DAEMON, ONE, TWO]);
+}

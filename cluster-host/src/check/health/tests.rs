@@ -9,7 +9,7 @@ use crate::clock;
 fn run(options: &str, has_passed: bool, attempts: &str) -> (Vec<f64>, String) {
     let config: CheckConfig = toml::from_str(options).unwrap();
     let start = clock::now().instant;
-    let application = Application { has_passed, draining: None, sockets: [].into() };
+    let application = Application { has_passed, draining: None, sockets: [].into(), is_list_stale: false };
     let mut health = Health::new(&config, application, Schedule::new(start, 0, config.interval.get(), start));
 
     let (mut times, mut results, mut current) = (Vec::new(), String::new(), '?');

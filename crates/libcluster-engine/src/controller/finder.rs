@@ -162,8 +162,11 @@ impl Finders {
 
     /// Returns whether each finder's list is current.
     pub(super) fn are_up(&self) -> impl Iterator<Item = (&String, bool)> {
-        let is_up = |it: &Finder| matches!(it.progress, Progress::Answered) && it.failure().is_none();
-        self.0.iter().map(move |(name, finder)| (name, is_up(finder)))
+        self.0.iter().map(|(name, finder)| (name, finder.is_up()))
+    }
+
+    pub(super) fn is_up(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(Finder::is_up)
     }
 
     /// Publishes the finders' own problems.
@@ -209,6 +212,10 @@ impl Finder {
     pub(super) fn handle_exit(&mut self, reason: Reason) {
         self.progress = Progress::Failed(reason);
         self.status = None;
+    }
+
+    fn is_up(&self) -> bool {
+        matches!(self.progress, Progress::Answered) && self.failure().is_none()
     }
 
     fn due(&self) -> Option<Instant> {

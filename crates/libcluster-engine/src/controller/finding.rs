@@ -73,13 +73,26 @@ impl Controller {
         }
     }
 
-    /// Tells other threads how the finders are doing.
-    pub(super) fn publish_finders(&self) {
+    /// Tells other threads, and the found services' checks, how the finders are doing.
+    pub(super) fn publish_finders(&mut self) {
+        self.mark_stale_services();
         self.finders.publish_health(&self.ctx.counters.problems);
         let stats = self.finders.are_up().filter_map(|(name, is_up)| {
             let strategy = self.active.desired.finders.get(name)?.strategy.name.clone();
             Some((name.clone(), FinderStats { strategy, is_up }))
         });
         self.ctx.status.set_finders(stats.collect());
+    }
+
+    fn mark_stale_services(&mut self) {
+        let changes = self.ctx.locals.iter().filter_map(|(key, tracker)| {
+            let is_stale = tracker.found().is_some_and(|found| !self.finders.is_up(&found.finder));
+            (is_stale != tracker.is_list_stale).then(|| (key.clone(), is_stale))
+        });
+        for (key, is_stale) in Vec::from_iter(changes) {
+            if let Some(tracker) = self.ctx.locals.get_mut(&key) {
+                tracker.is_list_stale = is_stale;
+            }
+        }
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct LocalNodeTracker {
     key: LocalKey,
     kind: LocalKind,
     found: Option<Arc<Found>>,
+    /// See [`Application::is_list_stale`].
+    pub(super) is_list_stale: bool,
     /// The node from before the daemon restarted. It stays a member until a connector has reported the name.
     pub(super) previous: Option<Node>,
     /// See [`DesiredState::takes_erlang`](crate::DesiredState::takes_erlang).
@@ -133,6 +135,7 @@ impl LocalNodeTracker {
         self.attributes.restore(saved);
         self.roles = Roles::restore(saved);
         self.drain = DrainTracker::restore(saved);
+        self.is_list_stale = saved.evidence.found.is_some();
         self.refresh();
     }
 
@@ -281,7 +284,12 @@ impl LocalNodeTracker {
     /// Returns what a new check needs to know.
     pub(super) fn application(&self) -> Application {
         let has_passed = self.passes_check() && self.checked_addresses.is_none();
-        Application { has_passed, draining: self.draining(), sockets: self.drain.sockets() }
+        Application {
+            has_passed,
+            draining: self.draining(),
+            sockets: self.drain.sockets(),
+            is_list_stale: self.is_list_stale,
+        }
     }
 
     /// Applies an update from the API, either completely or not at all. A hold is only checked, since it belongs to the

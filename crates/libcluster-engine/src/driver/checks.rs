@@ -65,9 +65,9 @@ impl Checkers {
         self.tasks.running.remove(key);
     }
 
-    /// Tells a check about a drain. Each request triggers a check right away, so that a restart that
+    /// Tells a check about its application. Each request to drain triggers a check right away, so that a restart that
     /// happened before the request isn't noticed later and taken as the end of the drain.
-    pub(super) fn set_draining(&self, key: &LocalKey, application: Application) {
+    pub(super) fn set_application(&self, key: &LocalKey, application: Application) {
         let Some(current) = self.applications.get(key) else { return };
         let draining = application.draining;
         current.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
