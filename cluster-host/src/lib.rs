@@ -3,7 +3,7 @@
 //! To make a Rust program a node itself, use [`libcluster`](https://docs.rs/libcluster), on which the daemon is built. This
 //! crate adds two things for other programs:
 //!
-//! - [`ApiServer`] serves the daemon's HTTP API for such a node, so that `cluster-host status` works. See the [guide].
+//! - [`ApiServer`] serves the daemon's HTTP API for such a node, so that `cluster-host status` works.
 //! - The `cli` module runs the command line, for a program that is the daemon with more plugins linked in.
 //!
 //! To query a daemon that's already running, use [`cluster-client`](https://docs.rs/cluster-client), and to write a
@@ -21,8 +21,6 @@
 //! | `loader` | plugin files and plugin processes; without it, only linked-in plugins work |
 //! | `metrics` | `/metrics` for Prometheus |
 //! | `strategies` | the `cluster-host` command, with our strategies linked in; enables `cli` |
-//!
-#![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/guides/embedding.md")]
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(feature = "cli"),
@@ -67,6 +65,6 @@ mod pages {
     #[doc = include_str!("../../docs/guides/embedding.md")]
     struct Embedding;
 
-    #[doc = include_str!("../../README.md")]
-    struct Readme;
+    #[doc = include_str!("../../examples/by-name/README.md")]
+    struct ByName;
 }

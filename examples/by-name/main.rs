@@ -1,6 +1,6 @@
 //! A service whose config file picks the strategy, so that one binary runs on a laptop and in production.
 //!
-//! Run it as `by-name CONFIG_FILE`, with `CLUSTER_SECRET` set. docs/guides/embedding.md explains it.
+//! Run it as `by-name CONFIG_FILE`, with `CLUSTER_SECRET` set. README.md explains it.
 
 #![expect(clippy::print_stdout, reason = "printing is all that this example does")]
 

@@ -44,6 +44,8 @@ use crate::harness::{host::private_directory, tools::make};
 
 /// Number of pages whose commands run at the same time.
 const CONCURRENT_PAGES: usize = 3;
+/// The examples whose README is tested like a page.
+const RECIPES: [&str; 5] = ["by-name", "languages", "nginx-upstream", "stable-names", "wireguard"];
 /// Names of directories with build results.
 const BUILT: [&str; 5] = ["target", "dist", "_build", "deps", "node_modules"];
 
@@ -79,6 +81,7 @@ fn markdown_files(directory: &str) -> Vec<String> {
 fn pages() -> Vec<Page> {
     let mut names = markdown_files("docs");
     names.push("README.md".to_owned());
+    names.extend(RECIPES.map(|example| format!("examples/{example}/README.md")));
     names.sort();
     if let Ok(only) = std::env::var("GUIDE_PAGE") {
         names.retain(|name| *name == only);

@@ -1,4 +1,4 @@
-"""Follows docs/guides/languages.md: Elixir, Rust and Python services form one cluster on three machines.
+"""Follows examples/languages/README.md: Elixir, Rust and Python services form one cluster on three machines.
 
 The commands come from the guide. They install the last commit from a local git URL, outside the checkout. One machine
 takes its daemon from the Debian package instead. A fourth has a watcher, Prometheus and the clients.
@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 from tests.lab import ROOT
 from tests.lab.clock import now, repeating, wait_for
-from tests.lab.guides import block
+from tests.lab.guides import block, example
 from tests.lab.machines.machine import build_package
 from tests.lab.network import Network, address
 from tests.lab.processes import become_root, end, end_with_parent, run
@@ -37,7 +37,7 @@ class Service(NamedTuple):
 
 SERVICES = {"web": Service("Python", 8080), "prices": Service("Rust", 8081), "shop": Service("Elixir", 8082)}
 MACHINES, WITH_PACKAGE, OBSERVER = (0, 1, 2), 1, 3
-GUIDE = "languages.md"
+GUIDE = example("languages")
 GUIDE_URL = "https://example.org/libcluster-rs"
 WATCHER_PORT, PROMETHEUS_PORT = 4444, 9090
 METRICS_PORTS = (4445, 4446)

@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/guides/stable-names.md, as printed, with the real programs.
+"""Runs the recipes of examples/stable-names/README.md, as printed, with the real programs.
 
 Each scenario must end with exactly one cluster that has all machines, and that still has a value written earlier. The
 control lists the machines' first addresses instead of their names, and its result is only reported.
@@ -28,7 +28,7 @@ from tests.lab.cluster import Cluster
 from tests.lab.network import address
 from tests.lab.processes import end
 
-GUIDE = (ROOT / "docs/guides/stable-names.md").read_text()
+GUIDE = (ROOT / "examples/stable-names/README.md").read_text()
 # Machines are numbers, and each number has its own address.
 FIRST_MACHINES = (0, 1, 2)
 SPARE_MACHINES = (3, 4, 5)

@@ -1,4 +1,4 @@
-"""The service `web`, on port 8080. docs/guides/languages.md describes its routes."""
+"""The service `web`, on port 8080. examples/languages/README.md describes its routes."""
 
 import json
 import random

@@ -142,7 +142,7 @@ impl<'a> Machine<'a> {
 
 /// Returns the recipe's blocks for one machine. The machines share a file system, so each has its own interface name.
 fn recipe(language: &str, number: usize, tunnel_address: &str) -> Vec<String> {
-    let blocks = blocks("../guides/wireguard.md", language);
+    let blocks = blocks("../../examples/wireguard/README.md", language);
     blocks
         .iter()
         .map(|it| it.replace("wg0", &format!("wg{number}")).replace("10.8.0.1", tunnel_address))

@@ -280,8 +280,7 @@ fn hooks_continue_after_a_restart() {
 
 #[test]
 fn the_nginx_recipe_runs_only_for_its_own_service_and_not_on_the_controllers_thread() {
-    let page = include_str!("../../../docs/guides/proxies.md");
-    let (_, page) = page.split_once("\n## nginx\n").unwrap();
+    let page = include_str!("../../../examples/nginx-upstream/README.md");
     let options = page.split_once("```toml\n").unwrap().1.split_once("command = ").unwrap().0;
     let fixture = Fixture::new();
     fixture.set_nodes(&["web@a"]);

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.lab.clock import wait_for
-from tests.lab.guides import block
+from tests.lab.guides import block, example
 from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, enter_namespaces, run
 from tests.lab.network import Network
 
@@ -87,7 +87,7 @@ def traffic(proxy):
 def install(machines, files):
     """Install the package, and run three services from two tables and a file"""
     config = block("services.md", "[services.web]") + block("services.md", "[topologies.hosted]")
-    config += block("proxies.md", "[[on_event]]")
+    config += block(example("nginx-upstream"), "[[on_event]]")
     machines[0].copy(*files)
     machines[0].run(
         "dpkg --extract cluster-host_*.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done"
@@ -121,7 +121,7 @@ def install(machines, files):
 def set_up_nginx(machines):
     """Debian's nginx follows a service"""
     for machine in machines:
-        machine.run(block("proxies.md", "update-nginx.path"))
+        machine.run(block(example("nginx-upstream"), "update-nginx.path"))
         machine.wait_for("test -e /etc/nginx/conf.d/upstream-web.conf")
         # nginx must not hide a failure by trying another instance.
         site = f"server {{ listen {NGINX_PORT}; location / {{ proxy_pass http://web; proxy_next_upstream off; }} }}\n"
@@ -262,13 +262,13 @@ def use_stable_names(machines):
     for machine in machines:
         machine.run("systemctl stop etcd nats-server; rm -rf /var/lib/etcd/*")
         for service, unit_name in [("etcd", "etcd"), ("nats", "nats-server")]:
-            table = block("stable-names.md", f"[services.{service}]").replace("@s1", f"@{machine.name}")
+            table = block(example("stable-names"), f"[services.{service}]").replace("@s1", f"@{machine.name}")
             machine.write(
                 f"/etc/systemd/system/{unit_name}.service.d/override.conf",
-                block("stable-names.md", f"ExecStart=start-{service}"),
+                block(example("stable-names"), f"ExecStart=start-{service}"),
             )
             machine.run(
-                block("stable-names.md", f"cat > start-{service}")
+                block(example("stable-names"), f"cat > start-{service}")
                 + f"""
                 install start-{service} /usr/local/bin/
                 echo '{table}' >> {CONFIG}

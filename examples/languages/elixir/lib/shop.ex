@@ -1,5 +1,5 @@
 defmodule Shop do
-  @moduledoc "The service `shop`, on port 8082. docs/guides/languages.md describes its routes."
+  @moduledoc "The service `shop`, on port 8082. examples/languages/README.md describes its routes."
   use Application
 
   @port 8082

@@ -1,4 +1,4 @@
-//! The service `prices`, on port 8081. docs/guides/languages.md describes its routes.
+//! The service `prices`, on port 8081. examples/languages/README.md describes its routes.
 
 use std::{env, sync::Arc, time::Duration};
 
