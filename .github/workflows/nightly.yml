@@ -1,4 +1,4 @@
-# The long runs behind docs/reference/reliability.md, the builds for other platforms, the recipes for other
+# The long runs behind docs/internals/reliability.md, the builds for other platforms, the recipes for other
 # programs, and the other suites that take too long for each commit.
 name: Nightly
 

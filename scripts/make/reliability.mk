@@ -1,4 +1,4 @@
-# Long runs that search for faults. docs/reference/reliability.md describes them.
+# Long runs that search for faults. docs/internals/reliability.md describes them.
 
 .PHONY: lab-faults
 lab-faults:: debug setup-tests #: Daemons under faults and restarts

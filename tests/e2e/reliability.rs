@@ -1,5 +1,5 @@
 //! `make lab SUITE=faults`: each test injects one fault into running daemons, and checks the promises in
-//! `docs/reference/reliability.md`. Intervals and time-outs have their default values.
+//! `docs/internals/reliability.md`. Intervals and time-outs have their default values.
 
 mod busy;
 mod cluster;

@@ -1,6 +1,6 @@
 //! Tests of the membership in virtual time.
 //!
-//! - `situations` tests the table in `docs/reference/membership.md`.
+//! - `situations` applies the rules in `docs/reference/membership.md` to what happens in real clusters.
 //! - `random` runs random scripts, and checks the `rules` of that page.
 //! - The other modules run fixed scripts (`script`) in a simulated `world`, and compare the events.
 

@@ -49,6 +49,27 @@ impl Cluster {
     }
 
     /// Follows the instances of a service that should receive requests. This node is one of them while it's ready.
+    ///
+    /// Raft keeps its own list of voters, so it only needs the cluster to find their addresses. Have each node announce its Raft
+    /// id as an attribute. Then look up the voters with `with_peers`, because a voter may not be ready until there's a leader:
+    ///
+    /// ```
+    /// use libcluster::{Cluster, ServiceQuery};
+    ///
+    /// /// Waits until all the expected voters are there. Only call this when you found the cluster.
+    /// async fn wait_for_voters(cluster: &Cluster, count: usize) -> Option<()> {
+    ///     let mut lists = cluster.watch(ServiceQuery::from("raft").with_peers());
+    ///     while lists.next().await?.endpoints.len() < count {}
+    ///     Some(())
+    /// }
+    ///
+    /// fn address_of(cluster: &Cluster, id: u64) -> Option<String> {
+    ///     let list = cluster.endpoints(ServiceQuery::from("raft").with_peers()).ok()?;
+    ///     let id = id.to_string();
+    ///     let voter = list.endpoints.into_iter().find(|it| it.attributes.get("raft_id") == Some(id.as_str()))?;
+    ///     Some(voter.address)
+    /// }
+    /// ```
     pub fn watch(&self, service: impl Into<ServiceQuery>) -> Watch {
         if self.engine.handle().log().is_closed() {
             return Watch(stream::empty().boxed());
@@ -72,6 +93,25 @@ impl Cluster {
     /// Subscribes to the membership's events. The first delivery has all members.
     ///
     /// A slow subscriber delays nobody. If it falls more than about 1,000 events behind, it gets all members again.
+    ///
+    /// ```
+    /// use libcluster::{Cluster, Delivery};
+    ///
+    /// async fn print_events(cluster: &Cluster) {
+    ///     let mut events = cluster.events();
+    ///     while let Some(delivery) = events.next().await {
+    ///         match delivery {
+    ///             // This comes first, and again if you fall too far behind.
+    ///             Delivery::Resync { snapshot, .. } => println!("{} members are up", snapshot.up().count()),
+    ///             Delivery::Events(batch) => {
+    ///                 for (_revision, event) in batch.iter() {
+    ///                     println!("{} {:?}", event.kind, event.node);
+    ///                 }
+    ///             }
+    ///         }
+    ///     }
+    /// }
+    /// ```
     pub fn events(&self) -> Subscription<Event, Snapshot> {
         self.engine.handle().log().subscribe(Start::Snapshot)
     }

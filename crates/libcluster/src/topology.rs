@@ -87,6 +87,17 @@ impl Topology {
     ///
     /// The closure runs on your runtime. If it fails, panics or takes more than a minute, the members stay, the topology
     /// becomes `degraded`, and the lookup is retried with backoff. So never return an empty list in place of an error.
+    ///
+    /// ```
+    /// use libcluster::ClusterBuilder;
+    ///
+    /// fn with_inventory(builder: ClusterBuilder) -> ClusterBuilder {
+    ///     builder.discover(|| async {
+    ///         let addresses = tokio::net::lookup_host("inventory.internal:7950").await?;
+    ///         std::io::Result::Ok(addresses.collect())
+    ///     })
+    /// }
+    /// ```
     pub fn discover<F, T, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Vec<T>, E>> + Send + 'static,
@@ -121,6 +132,25 @@ impl Topology {
     ///
     /// Both nodes of a pair call their closure, even while they aren't ready. A draining node keeps its connections, but
     /// gets no new ones.
+    ///
+    /// Your closure runs for the members of every service. For a peer that you don't want to dial, call `established`, and then
+    /// await `std::future::pending()`.
+    ///
+    /// ```
+    /// use libcluster::{ClusterBuilder, Peer};
+    /// use tokio::{io, net::TcpStream};
+    ///
+    /// fn with_connections(builder: ClusterBuilder) -> ClusterBuilder {
+    ///     builder.connect(session)    // or: move |peer| session(state.clone(), peer)
+    /// }
+    ///
+    /// async fn session(peer: Peer) -> io::Result<()> {
+    ///     let mut stream = TcpStream::connect(peer.address()).await?;
+    ///     peer.established();
+    ///     io::copy(&mut stream, &mut io::sink()).await?;
+    ///     Ok(())
+    /// }
+    /// ```
     pub fn connect<F, E>(mut self, session: impl Fn(Peer) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), E>> + Send + 'static,

@@ -1,4 +1,4 @@
-//! The gossip protocol in a cluster of many nodes. `docs/reference/membership.md` lists some of these tests.
+//! The gossip protocol in a cluster of many nodes.
 
 use std::{net::Ipv4Addr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Situations of real clusters, including those that `docs/reference/membership.md` describes.
+//! Situations of real clusters, and what the rules of `docs/reference/membership.md` make of them.
 
 use std::time::Duration;
 

@@ -155,6 +155,10 @@ pub trait Registry: Sized + 'static {
     /// This runs before the first [`announce`](Registry::announce). If your table, bucket or directory doesn't exist
     /// yet, return an empty list: after an error, no node would ever get to create it.
     ///
+    /// Don't change the store here, because `cluster-host discover` and `doctor` call this too. If the store can't expire
+    /// entries by itself, skip the expired ones, and delete them in `announce` or a separate job. Only delete an entry if it
+    /// hasn't changed since you read it, because its node may have returned.
+    ///
     /// # Errors
     /// Return an error if you can't read the entries, never an empty list. Also return one if no live node has an entry
     /// and the store is refusing writes, because a daemon without a node has no other way to notice that outage.

@@ -48,6 +48,8 @@ pub trait Strategy: Sized + 'static {
     ///
     /// If no strategy does, health checks and draining depend on the failure detector, and `cluster-host check` warns
     /// if that is off.
+    ///
+    #[doc = include_str!("announcing.md")]
     const ANNOUNCES_LOCAL_NODE: bool = false;
 
     /// Checks the config for errors that its types can't rule out.

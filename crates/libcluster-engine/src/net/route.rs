@@ -1,4 +1,13 @@
-//! Chooses the addresses that a node announces. `docs/operations/restarts.md` lists the steps.
+//! Chooses the addresses that a node announces. It takes the first of these that exists:
+//!
+//! 1. The address in `$POD_IP`, even if it's IPv6.
+//! 2. The address that the node used last time, if the machine still has it.
+//! 3. The address that routes to the seeds, if they only have IPv6 addresses and `node.interface` isn't set. The remaining steps only consider IPv4.
+//! 4. The machine's only address, not counting loopback and container bridges.
+//! 5. The address that routes to the seeds.
+//! 6. An address on the interface that the node used last time.
+//! 7. The loopback address, if every seed is a loopback address or `localhost`.
+//! 8. Any address, if the node has run on this machine before. On a first start, the daemon refuses to guess, and fails.
 
 use std::{
     io,

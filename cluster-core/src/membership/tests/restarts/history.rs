@@ -1,7 +1,15 @@
 //! After any history, a restarted daemon has the same states and endpoints as one that ran on.
 //!
-//! Two daemons watch the same random cluster, and then one of them restarts. Each difference that this test accepts is
-//! listed under "What a restart changes" in `docs/operations/restarts.md`.
+//! Two daemons watch the same random cluster, and then one of them restarts. These are the differences that a restart
+//! may make:
+//!
+//! - Members that are dead or have never answered may be dropped.
+//! - Timers start over, except those of `leaving` members. Flap damping and connection backoff are reset.
+//! - The `tcp` connector's connections close. A member that's terminating isn't reconnected.
+//! - Until its source has reported again, the daemon may dial a node that isn't ready. During that time, it doesn't fall back
+//!   on terminating instances as endpoints.
+//! - An isolated daemon keeps its stale endpoints, but may misjudge which members had died before it lost its network.
+//! - Incarnations and timestamps can change.
 
 use std::collections::BTreeSet;
 
