@@ -1,7 +1,7 @@
 # Image with cluster-host and its plugins. It has no shell, and does not run as root.
 #
 #   docker build --tag cluster-host .
-#   docker run --network host -v ./cluster.toml:/etc/cluster-host/cluster.toml:ro cluster-host
+#   docker run --network host -v ./config:/etc/cluster-host:ro cluster-host
 #
 # A release takes its files from the archives in dist/ instead, so the build runs no command and needs no emulator:
 #
