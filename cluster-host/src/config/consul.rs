@@ -4,7 +4,7 @@
 
 use super::problems::Problems;
 
-/// The keys that only Consul has, each with what to do instead. `docs/guides/services.md` has the same table.
+/// The keys that only Consul has, each with what to do instead.
 pub(super) const COUNTERPARTS: [(&str, &str); 16] = [
     ("id", "name the file or the table after it"),
     ("address", "write `addresses = [\"10.0.0.2\"]`, or leave it out to announce this machine's address"),
