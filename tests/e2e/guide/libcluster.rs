@@ -1,5 +1,5 @@
-//! `docs/guides/from-libcluster.md` has every option of every strategy of libcluster, and `cluster-host` has
-//! the options that the page lists.
+//! `docs/guides/from-libcluster.md` names our counterpart of each of libcluster's strategies, and says that it has the same
+//! options.
 
 use std::{collections::BTreeSet, fs};
 
@@ -60,22 +60,15 @@ fn options(section: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_migration_guide_lists_every_option() {
+fn the_strategy_that_the_migration_guide_names_has_every_option() {
     let read = |name: &str| fs::read_to_string(repository().join(name)).unwrap();
     let page = read("docs/guides/from-libcluster.md");
     let reference = read("cluster-host/src/cli/options/options.txt");
     for (module, theirs) in LIBCLUSTER {
-        let heading = page
-            .lines()
-            .find_map(|line| line.strip_prefix(&format!("### Cluster.Strategy.{module}: `")))
-            .unwrap_or_else(|| panic!("{module} is missing"));
-        let strategy = heading.trim_end_matches('`');
-        let listed = options(section(&page, &format!("Cluster.Strategy.{module}: `{strategy}`")));
+        let row = page.lines().find_map(|line| line.strip_prefix(&format!("| `{module}` | `")));
+        let (strategy, _) = row.unwrap_or_else(|| panic!("{module} is missing")).split_once('`').unwrap();
         let ours = options(section(&reference, &format!("`{strategy}`")));
         for option in *theirs {
-            assert!(listed.contains(option), "{module}: {option} is missing");
-        }
-        for option in listed {
             assert!(ours.contains(option), "{module}: {strategy} has no option {option}");
         }
     }
