@@ -1,8 +1,8 @@
 #!/usr/bin/env -S python3 -B
-"""Runs the benchmarks that `make bench` has built, one at a time, and writes docs/reference/benchmarks.md.
+"""Runs the benchmarks that `make bench` has built, one at a time, and writes their tables into two pages.
 
-The page changes only if all benchmarks have run, so it never mixes two runs. The tables are also in target/bench/.
-The page leaves out the goals, and the ratios that they are judged by.
+The pages change only if all benchmarks have run, so they never mix two runs. The tables are also in target/bench/.
+The pages leave out the goals, and the ratios that they are judged by.
 With names of benchmarks as arguments, only these run. The exit code is 1 if a benchmark fails or misses a goal.
 """
 
@@ -19,7 +19,7 @@ from generated import fill, output, versions
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 RESULTS = TARGET / "bench"
-PAGE = Path("docs/reference/benchmarks.md")
+PAGES = [Path("docs/reference/benchmarks.md"), Path("benches/README.md")]
 PYTHON = [sys.executable, "-B", "-m"]
 PROGRAM = ["--program", TARGET / "release/cluster-host-bare"]
 BUNDLE = TARGET / "release/cluster-host"
@@ -65,10 +65,9 @@ def main():
     sections = {"conditions": conditions()} if is_complete else {}
     sections |= {name: run(name) for name in names}
     if failed := [name for name in names if sections[name] is None]:
-        return f"error: these benchmarks failed, so {PAGE} is unchanged: {' '.join(failed)}"
+        return f"error: these benchmarks failed, so the pages are unchanged: {' '.join(failed)}"
     if is_complete:
-        fill(PAGE, {name: without_goals(text) for name, text in sections.items()})
-        shutil.copy(RESULTS / "failure-detection.svg", "docs/images")
+        publish(sections)
     missed = [name for name in names if "**MISSED**" in sections[name]]
     return f"goals missed in: {' '.join(missed)}" if missed else 0
 
@@ -82,6 +81,15 @@ def run(name):
     print(tables, f"{name} took {(time.monotonic() - began) / 60:.0f} minutes.", sep="\n\n", flush=True)
     (RESULTS / f"{name}.md").write_text(tables + "\n")
     return None if any(process.returncode for process in processes) else tables
+
+
+def publish(sections: dict[str, str]) -> None:
+    tables = {name: without_goals(text) for name, text in sections.items()}
+    # The manual only has the first shape.
+    tables["machines"], _, tables["larger_machines"] = tables["machines"].partition("\n\n")
+    for page in PAGES:
+        fill(page, tables)
+    shutil.copy(RESULTS / "failure-detection.svg", "docs/images")
 
 
 def without_goals(text: str) -> str:

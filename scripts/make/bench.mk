@@ -1,7 +1,7 @@
-# Benchmarks. docs/reference/benchmarks.md has their results.
+# Benchmarks. benches/README.md says how to run them, and where their results are.
 
 .PHONY: bench
-bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
+bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their pages. Needs micromamba. Options: BENCHMARKS, such as proxies
 	$(if $(filter-out release,$(PROFILE)),$(error make bench measures only the profile release; remove PROFILE))
 	$(BUILD_BUNDLE)
 	$(CARGO) build --locked --release --package benches
