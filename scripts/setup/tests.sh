@@ -129,7 +129,7 @@ test)
     ;;
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
-    install_packages g++ git chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
+    install_packages bind9-dnsutils g++ git chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
         mariadb-server-core mariadb-client man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime wireguard-go wireguard-tools
     # Other builds of Node include npm, and conflict with Debian's.
     has npm || install_packages npm

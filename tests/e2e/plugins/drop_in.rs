@@ -76,23 +76,27 @@ impl Checkout {
     }
 }
 
-/// Returns the README's config file, with ports that no other test uses.
-fn readme_config() -> String {
-    let readme = include_str!("../../../README.md");
-    let (_, rest) = readme.split_once("cat > cluster.toml <<'EOF'\n").unwrap();
-    let (config, _) = rest.split_once("EOF\n").unwrap();
-
-    let config = config.replace("config = { ", &format!("config = {{ port = {}, ", free_port()));
-
+/// Returns a config for several daemons that meet by gossip, on ports that no other test uses.
+fn gossip_config() -> String {
+    let gossip_port = free_port();
     // Each further daemon on a machine takes the next port.
     let [first, _, _] = [free_port(), free_port(), free_port()];
-    format!("failure_detector.port = {first}\n{config}")
+    format!(
+        "failure_detector.port = {first}
+secret = {{ file = 'secret' }}
+node = {{ service = '${{NAME:-one}}', interface = '127.0.0.1' }}
+
+[topologies.lan]
+strategy = 'authenticated_gossip'
+config = {{ port = {gossip_port}, multicast_if = '127.0.0.1' }}
+"
+    )
 }
 
 #[test]
 fn cp_installs_and_upgrades_our_plugin_and_that_of_a_third_party() {
     let checkout = Checkout::with(&[GOSSIP, FAULTY]);
-    let config = readme_config();
+    let config = gossip_config();
     checkout.run(&format!("cp target/{GOSSIP} plugins/; cluster-host keygen secret"));
     checkout.configure(&config);
     let one = checkout.start("one");
@@ -132,7 +136,7 @@ fn an_installed_program_also_searches_beside_the_config_file() {
     checkout.run(&format!("cp target/{FAULTY} plugins/; cluster-host keygen secret"));
     checkout.configure(&format!(
         "{}[topologies.theirs]\nstrategy = 'fixed'\nconfig.nodes = ['listed@127.0.0.1']\nfailure_detector = false",
-        readme_config()
+        gossip_config()
     ));
     let one = checkout.start("one");
     checkout.run("cluster-host wait --members 2 --timeout 2m");
