@@ -299,6 +299,9 @@ impl Connection {
 
     /// Marks the connection for closing, because its machine has just become unreachable. A connection that is made
     /// later stays, since it shows that the connector gets through where the failure detector doesn't.
+    ///
+    /// While the detector stays blocked, we can't tell if that machine dies later, so the new connection stays open.
+    /// A connector also has to cope with a repeated connect, since it's asked again even if it had no way to disconnect.
     fn handle_outage(&mut self, context: &Context<'_>) {
         if self.ownership != Ownership::Managed {
             return;

@@ -326,6 +326,9 @@ impl Record {
     }
 
     /// Whether to ignore a report, because any machine could have sent it and the member's own answers take precedence.
+    ///
+    /// So if two running nodes share a name under plain `gossip`, a daemon may keep the earlier one for as long as it
+    /// answers.
     pub(super) fn overrules(&self, report: &ReportedNode) -> bool {
         report.is_unauthenticated && self.is_protected()
     }

@@ -1,5 +1,7 @@
 //! Restores the evidence about the members when the daemon restarts. They keep their state until new evidence arrives,
 //! so a restart by itself causes no events.
+//!
+//! Flap damping and connection backoff aren't saved, so they start over.
 
 use std::sync::Arc;
 

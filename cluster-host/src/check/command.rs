@@ -1,4 +1,6 @@
 //! The `exec` check.
+//!
+//! A command must not leave background processes behind. Nothing kills them once it has exited, so they would pile up.
 
 use std::{collections::BTreeMap, sync::Arc};
 

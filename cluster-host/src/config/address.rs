@@ -212,6 +212,9 @@ fn address_file(directory: &Path, cluster: &str, owner: &str) -> PathBuf {
 }
 
 /// Whether an address is a [fallback](DerivedAddress::is_fallback) for the saved one.
+///
+/// Only its `/32` prefix gives a virtual IP away. One with the subnet's prefix passes for the machine's own address if
+/// it's the only one at startup.
 fn is_stand_in(address: &InterfaceAddress, saved: &InterfaceAddress, selector: Option<&str>) -> bool {
     // If the operator selects another interface, the saved address no longer matters.
     let is_still_wanted = saved.matches(selector) || (selector.is_none() && saved.is_routable_ipv6());

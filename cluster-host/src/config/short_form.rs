@@ -198,6 +198,9 @@ impl Expansion {
     }
 
     /// Resolves a check's path against the announced address, so an application listening only on loopback isn't `up`.
+    ///
+    /// A container that announces its host's address can only reach that through hairpin NAT. It should check a loopback
+    /// URL instead, which tests the application and not the host's NAT.
     fn complete_checks(&mut self, node: &mut Map<String, Value>) {
         let address = addresses(node).find(|it| host_and_port(it).1.is_some()).map(str::to_owned);
         let is_valid =

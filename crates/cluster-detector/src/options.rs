@@ -8,6 +8,9 @@ use crate::timing::{GRACE_PERIOD, ROUNDS};
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     /// How long it takes from a late ack to the verdict. A shorter network outage goes unreported.
+    ///
+    /// An unplugged cable can cause up to 1 s of extra outage, because Linux only retries ARP once a second. So the
+    /// default can report a cable that was out for 0.5 s, whereas 1.2 s rides that out.
     pub timeout: Duration,
     /// The first of the [`PORTS`](crate::PORTS) ports that daemons listen on.
     pub port: u16,

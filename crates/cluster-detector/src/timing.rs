@@ -19,7 +19,7 @@ use std::time::Duration;
 pub(crate) const ROUNDS: u32 = 16;
 
 /// How often an observer pings: SWIM's protocol period. Counting acks, an idle daemon sends four datagrams per second.
-/// A death is reported up to this long after the timeout.
+/// A death is reported up to this long after the timeout, and packet loss can add another second.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Intervals in which all subscriptions are renewed.
@@ -31,6 +31,9 @@ pub(crate) const INDIRECT_RENEWAL: Duration = PROBE_INTERVAL.saturating_mul(RENE
 
 /// Time beyond the timeout for a suspect whose machine is up. It covers a 3 s pause, or a restart of its daemon.
 /// Neither depends on the network, so it doesn't grow with the timeout.
+///
+/// It doesn't cover a sidecar that keeps restarting in Kubernetes, because the kubelet delays repeated restarts by 10 s
+/// or more.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
 
 /// Shortest time between two requests to a seed that answers. They only repair what was lost, so they can be rare.

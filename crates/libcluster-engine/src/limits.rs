@@ -28,6 +28,9 @@ pub const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
 /// The shortest timeout. Any lower, and a probe round would be shorter than ordinary scheduling delays.
 pub const TIMEOUT_MIN: Duration = Duration::from_millis(200);
 /// The default timeout, which rides out the brief pauses of virtual machines.
+///
+/// QEMU aims for 300 ms in a live migration, and a machine goes `down` after a pause of about 1.2 s. Cloud maintenance
+/// can take 5 to 30 s, but proxies should avoid such a machine anyway.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_millis(800);
 /// The longest timeout.
 pub const TIMEOUT_MAX: Duration = Duration::from_mins(10);

@@ -265,6 +265,9 @@ impl Sessions {
 
     /// Replaces the secrets. We begin handshakes with the first and accept all of them. Sessions that used a removed
     /// secret end.
+    ///
+    /// All topologies share these sessions, so a watcher can only follow several groups of nodes if they have the same
+    /// cluster name and accept the same secret.
     pub fn set_secrets(&mut self, secrets: &[impl AsRef<[u8]>]) {
         // The prefix keeps the key apart from that of `gossip`, which is the plain hash of its secret.
         let key = |secret| Sha256::new().chain_update(MAGIC).chain_update(secret).finalize().into();

@@ -5,6 +5,9 @@
 //! second-hand news never takes a member down: it only applies to a peer that doesn't answer our own probe, and turns
 //! its death into a departure. After all, the witness may have missed the node's return. The
 //! [crate documentation](crate#terms) defines the other terms.
+//!
+//! If no running daemon has heard a goodbye, the departure looks like a crash. If only one has, the questions can take
+//! over a minute to reach it.
 
 use std::time::Instant;
 

@@ -22,7 +22,8 @@ use crate::{
 
 mod observers;
 
-/// Maximum number of observed peers pinged in one interval. Any more take turns.
+/// Maximum number of observed peers pinged in one interval. Any more take turns, so each further batch of this size
+/// delays our reports by one interval.
 const OBSERVED_MAX: usize = 64;
 /// How many daemons, on average, ping a peer that has no observer in each interval.
 const SUBSTITUTES: usize = 6;

@@ -7,6 +7,10 @@
 //!
 //! Without sharing the search, three dead members would add 70 % to the idle traffic. The searchers are random, because
 //! assigning them would only work if all daemons had the same list.
+//!
+//! A node that starts late never contacts the daemons that it doesn't list, so it stays `discovered` there until a search
+//! finds it. That's slow if they have to scan a shared machine for its port, or if only a few daemons in a large cluster
+//! list it. With equal lists, gossip or seeds, the node makes contact itself.
 
 use std::time::{Duration, Instant};
 

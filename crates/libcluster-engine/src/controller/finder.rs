@@ -244,6 +244,8 @@ fn is_running(Listed { found, service }: &Listed, running: &Locals) -> bool {
 }
 
 /// Returns the options that a node runs with, if its source still has it at the same addresses.
+///
+/// Only the source's latest entry is saved, so these options don't outlast a restart of the daemon.
 fn last_good(found: &Arc<Found>, running: &Locals) -> Option<DesiredNode> {
     let node = running.get(&LocalKey::of_found(found))?;
     let before = node.found.as_ref()?;

@@ -2,6 +2,9 @@
 //!
 //! Every member on a directly attached subnet takes an entry. When the table is full, the kernel silently drops
 //! packets to new neighbors, whichever program sends them. See `gc_thresh3` in `arp(7)`.
+//!
+//! In a container with its own network, the warning is unreliable. We can't read the limit there, so we keep warning
+//! after it has been raised. And we only count our own entries, although all containers share the host's table.
 
 use std::{collections::BTreeSet, fs, net::IpAddr};
 
@@ -42,6 +45,9 @@ impl NeighborTable {
 }
 
 /// Returns a warning if the members on this machine's own subnets can fill half of the neighbor table.
+///
+/// The daemon passes the addresses that its failure detector uses. `doctor` takes them from the member list, and so
+/// leaves out the members that only have a host name.
 pub fn neighbor_table_warning(members: &BTreeSet<IpAddr>) -> Option<Reason> {
     if !cfg!(target_os = "linux") || members.len() < MEMBERS_MIN {
         return None;

@@ -56,6 +56,7 @@ pub fn choose_address<'a>(
         fixed_seeds.retain(|seed| host_and_port(seed).0.parse::<IpAddr>().is_ok());
 
         // The kernel lists interfaces in the order of their creation, so a network that comes later changes nothing.
+        // Containers on different hosts can have the same first address, though, which gives their nodes the same name.
         let candidates = every_address(all);
         return leading_to_seeds(&fixed_seeds, &candidates)
             .or_else(|| candidates.first().copied())

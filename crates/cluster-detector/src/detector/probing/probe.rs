@@ -241,6 +241,8 @@ impl Probe {
     /// one before it noticed that it's isolated.
     pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<ProbeResult> {
         // The port tells us what has died: the machine, the daemon, or just its ability to answer.
+        // If a firewall drops the packets to a closed port, a restarting daemon looks like a dead machine, and gets no
+        // grace period.
         let (own, has_grace) = match self.suspicion.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
             // A daemon that has said goodbye isn't restarting.
