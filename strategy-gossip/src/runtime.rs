@@ -33,7 +33,9 @@ pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Re
         tokio::select! {
             biased;
             reason = &mut stopping => {
-                // If the strategy is only restarting, the node is still a member.
+                // If the strategy is only restarting, the node is still a member. Removing the topology from the config
+                // also counts as a restart, so the others keep the node until its daemon stops or an operator runs
+                // `forget`.
                 if reason == StopReason::Leave {
                     session.send_leave().await;
                 }

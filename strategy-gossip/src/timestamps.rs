@@ -3,6 +3,9 @@
 //! Encryption doesn't stop an attacker from recording a datagram and sending it again, for example to make a
 //! dead node look alive. So each datagram has a timestamp, which is only accepted once, and only while it's
 //! recent.
+//!
+//! A recording can still make the topology `degraded`, because it looks like a wrong clock. It can also make the failure
+//! detector send a probe, possibly to the attacker's address.
 
 use std::{
     collections::HashMap,

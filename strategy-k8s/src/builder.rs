@@ -45,6 +45,9 @@ typed_options! {
 
 impl KubernetesOptions {
     /// Finds a Service's pods.
+    ///
+    /// By default, they're named after this node's own service. If they belong to another one, as a load balancer's
+    /// backends do, set [`kubernetes_node_basename`](Self::kubernetes_node_basename) to its name.
     pub fn for_service(name: impl Into<String>) -> Self {
         Self::empty().kubernetes_service_name(name)
     }

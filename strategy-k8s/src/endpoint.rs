@@ -92,7 +92,7 @@ mod tests {
         }
     }
 
-    /// These are the rows of the table in `docs/strategies/kubernetes.md`.
+    /// These are the readiness rules that the option `include` documents.
     #[test]
     fn statuses_match_the_documentation() {
         use PodStatus::{Leaving, Member, NotReady};

@@ -8,6 +8,9 @@
 //! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
 //! With `ring`, kube makes rustls install it as the process's default provider, unless you have installed one.
 //!
+//! The strategy trusts what the API server lists, so anyone who can write the selected pods or their slices can add a
+//! node to the list. That node still needs your Erlang cookie to connect.
+//!
 //! # How it works
 //!
 //! ```text

@@ -9,7 +9,8 @@
 //! loaded and removed.
 //!
 //! Libraries are never unloaded, because a plugin's threads and thread-local destructors can outlive its
-//! instances.
+//! instances. Each old version therefore keeps as much memory as its file takes, and up to three file descriptors: the
+//! sealed copy, and the socket pair that its own tokio keeps for signals.
 
 #![allow(unsafe_code, reason = "a shared library runs code that the compiler cannot check")]
 

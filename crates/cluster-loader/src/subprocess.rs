@@ -14,7 +14,7 @@
 //!
 //! A *session* is the daemon's thread for one process: see `RunningProcess` in `session.rs`.
 //!
-//! **This isolates faults and is not a security boundary**: see `docs/plugins/plugins.md`.
+//! **This isolates faults and is not a security boundary**: see `docs/operations/security.md`.
 
 mod child;
 mod deadlines;

@@ -102,7 +102,7 @@
 //!
 //! `http`, `tls` and `tls-lenient` enable rustls's ring provider, because a plugin file has to bring its own. If your
 //! crate is linked into a program, use `http-no-provider`, `tls-no-provider` and `tls-lenient-no-provider` to leave
-//! that choice to the program.
+//! that choice to the program. It then has to install a provider, even if it only uses `http://` URLs.
 //!
 #![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/plugins/writing-a-strategy.md")]
 

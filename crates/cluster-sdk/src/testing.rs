@@ -52,7 +52,10 @@
 //!
 //! To test intervals, delays and deadlines without waiting for them, use `TestOptions::with_fake_clock`.
 //!
-//! For a [`Registry`], [`check_registry`] is a ready-made test of everything that its store must do.
+//! A test sees each report after its flawed entries have been fixed or skipped, but before the daemon would apply `allow`
+//! and the membership rules.
+//!
+//! For a [`Registry`], [`check_registry`] is a ready-made test of the main rules that its store must follow.
 
 mod options;
 mod recorder;

@@ -99,7 +99,8 @@ impl ClusterBuilder {
     /// Sets the node's name, as `name@host`. Without `@`, the node's address is added. It must be unique in the cluster.
     ///
     /// The default is `SERVICE@ADDRESS` on port 7950, and `SERVICE-PORT@ADDRESS` if the failure detector has any other, so
-    /// several nodes can share a machine.
+    /// several nodes can share a machine. Give each of those a fixed port with [`bind`](Self::bind), or their names
+    /// depend on the order in which they start.
     pub fn name(mut self, name: &str) -> Self {
         self.name = Some(name.to_owned());
         self
@@ -127,6 +128,8 @@ impl ClusterBuilder {
     ///
     /// A node has room for 64 of them, and for 700 bytes together with its name and address, because it has to fit in one
     /// datagram. The keys `service`, `roles`, `maintenance`, `daemon_node` and `failure_detector` are reserved.
+    ///
+    /// For larger data, announce a version number, and let the peers fetch the data itself.
     pub fn attribute(mut self, key: &str, value: &str) -> Self {
         self.attributes.insert(key.to_owned(), value.to_owned());
         self

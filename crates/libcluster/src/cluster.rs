@@ -17,6 +17,7 @@ use crate::{dropped::DropNotice, watch::Watch};
 /// This program's node in a cluster. Create it with [`Cluster::builder`], and share it with an [`Arc`](std::sync::Arc).
 ///
 /// The failure detector runs on a thread of its own, so a task of yours that blocks doesn't make the node look dead.
+/// The node keeps to the real clock, even in a test that pauses tokio's.
 ///
 /// Dropping the cluster makes the node leave in the background. If the program is about to exit, await
 /// [`leave`](Self::leave) instead, or the other nodes may see a crash.

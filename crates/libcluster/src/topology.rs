@@ -128,6 +128,7 @@ impl Topology {
     ///
     /// - Call [`Peer::established`] once it works. The peer is `up` from then until the future ends.
     /// - If it ends, fails or panics, the closure is called again after a backoff of 0.25 to 2 s.
+    /// - If a connection ends within 10 s, the next one has to last that long before the peer is `up` again.
     /// - If the peer dies, leaves or restarts, the future is dropped.
     ///
     /// Both nodes of a pair call their closure, even while they aren't ready. A draining node keeps its connections, but

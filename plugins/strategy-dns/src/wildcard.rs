@@ -1,5 +1,9 @@
 //! Detects wildcards (RFC 4592). A wildcard answers for every name that doesn't exist, which includes the nodes' name
 //! as soon as its records are deleted.
+//!
+//! The test compares a name's records with those of made-up names in the same zone, so it has limits. It treats a name as
+//! missing if its own records are the same as the wildcard's, and it can miss a wildcard that rotates through more than
+//! 16 addresses. The targets of SRV records aren't tested.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,7 @@
 //! The default interval of `ecs`, which grows with the number of tasks.
 //!
 //! Every task's daemon lists and describes every task, so the load on the API is quadratic.
+//! Setting `seeds = true` doesn't reduce that load, because the strategy still polls.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 //! Fits a user's text into the database's encoding.
 //!
 //! PostgreSQL refuses a whole statement for one character that it can't store, which would stop the node's heartbeats.
+//! So we replace such characters in attributes and failure reasons, which can make two attribute keys the same. The names
+//! of the node and the cluster are left alone, so the encoding has to be able to represent them.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,9 @@
 //! Their heartbeats carry only a name. Each node has its own interval, which can be anything because
 //! `libcluster_postgres` never drops a node, so we measure it:
 //! <https://github.com/supabase/libcluster_postgres/blob/main/lib/strategy.ex>.
+//!
+//! None of this is saved, so a daemon that restarts has to hear each node again. Without a connector, a node with a long
+//! interval can be `down` until its next heartbeat.
 
 use std::{
     collections::BTreeMap,

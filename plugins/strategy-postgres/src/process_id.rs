@@ -2,6 +2,7 @@
 //!
 //! PostgreSQL announces the ID of the process that serves the connection. A pooler has to invent one, because that
 //! process changes: see `welcome_client` in <https://github.com/pgbouncer/pgbouncer/blob/master/src/proto.c>.
+//! Any other proxy that replaces the ID therefore counts as a pooler too.
 //!
 //! The client library only reveals the ID in a cancel request, so we have it write one to memory.
 

@@ -1,4 +1,7 @@
 //! The table that holds the entries, and its SQL.
+//!
+//! A row's `state` is `up`, `leaving`, `left`, or `expired` if its node has stopped without leaving. If the node fails
+//! its health check, `failure` says why. All timestamps come from the database's clock.
 
 use std::{fmt, str::FromStr};
 
@@ -56,7 +59,7 @@ impl TableName {
     }
 
     /// Creates the table, which several nodes may do at the same time. Of their default privileges, other roles keep
-    /// only read access, which backups need.
+    /// only read access, which backups need. Nothing revokes those privileges on a table that an operator has created.
     ///
     /// Renewals don't touch any indexed column, so PostgreSQL updates them in place, in the free half of the page.
     pub(crate) fn create(&self) -> String {

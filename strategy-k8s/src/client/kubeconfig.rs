@@ -1,5 +1,8 @@
 //! Reads the entries of a kubeconfig that one context uses. Like `kubectl`, this doesn't mind what is wrong with the others.
 //!
+//! A user can authenticate with a certificate, a token or `exec`. The auth providers `oidc` and `gcp` aren't supported,
+//! because we build kube without the features for them.
+//!
 //! No error quotes the file, whose text may be a token, a key or a password.
 
 use std::{fs, path::Path};

@@ -203,6 +203,11 @@ impl Shop {
     }
 }
 
+/// Deploy one instance at a time. Register the new one and wait until it's `up`, and then drain and deregister the old
+/// one.
+///
+/// This recipe ignores Consul's checks, so `consul maint` only takes an instance out of service if you add the `ready`
+/// line of the other recipe.
 #[test]
 #[ignore = "make lab SUITE=recipes"]
 fn a_rollout_and_a_crash_of_an_agent_make_no_instance_down() {

@@ -129,6 +129,9 @@ fn finish_starts(outside: &Host, started: &mut Vec<String>) {
     }
 }
 
+/// The recipe sets `prune.leaving`, so an instance that Nomad has deregistered is `leaving` until its daemon stops, or at
+/// most for `prune.after`. The daemons only take an unhealthy instance out of rotation. Restarting it takes Nomad's
+/// `check_restart`.
 #[test]
 #[ignore = "make lab SUITE=recipes"]
 fn the_instances_of_a_job_form_a_cluster_and_a_rollout_makes_none_down() {

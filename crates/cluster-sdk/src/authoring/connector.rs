@@ -23,6 +23,8 @@ use crate::options::config::ConfigError;
 /// panics or misses its deadline (`opts.deadline`, 5 s by default), its future is dropped and the operation fails. When
 /// a connection opens or closes without the daemon asking, report it through the [`ConnectorContext`].
 ///
+/// Never hold a `RefCell` borrow across an `await`, because another operation may run in the meantime.
+///
 /// ```
 /// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Outcome, Result, schemars, serde};
 ///
@@ -79,6 +81,9 @@ pub trait Connector: Sized + 'static {
     /// By default, the daemon calls [`Connector::disconnect`] as soon as that happens, and reconnects the node later. Set
     /// this if closing a connection costs more than waiting for it to time out, as between BEAM nodes. To leave the choice to
     /// users, give your config the boolean option `keep_unreachable` instead.
+    ///
+    /// If you keep such connections, you have to close the dead ones yourself, with a timeout or in
+    /// [`Connector::disconnect_if_dead`].
     const KEEPS_UNREACHABLE: bool = false;
     /// Whether the connections are those of Erlang distribution. If so, members that say they take none aren't dialed.
     const IS_ERLANG: bool = false;
@@ -102,6 +107,8 @@ pub trait Connector: Sized + 'static {
     fn connect(&self, node: &Node) -> impl Future<Output = Outcome>;
 
     /// Disconnects from a node. Return [`Outcome::Done`] if it isn't connected.
+    ///
+    /// The daemon also calls this for machines that are unreachable, so don't wait for a reply from the other end.
     ///
     /// If the connection has to stay open, return [`Outcome::Retained`] and the daemon won't ask again.
     fn disconnect(&self, node: &NodeName) -> impl Future<Output = Outcome>;

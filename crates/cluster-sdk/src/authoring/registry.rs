@@ -120,13 +120,16 @@ pub trait Registry: Sized + 'static {
 
     /// Connects to the store, without writing anything. The connection must only see the entries of `cluster`.
     ///
+    /// If you can, check here that you're allowed to write and to watch. A denial only keeps a new node unready until the
+    /// store has answered a list, so one that comes later doesn't stop a rollout.
+    ///
     /// # Errors
     /// Return an error if you can't connect. If the store has refused your credentials, here or in any other method,
     /// [mark the error as denied](crate::Reason::with_denied).
     fn connect(config: &Self::Config, cluster: &str) -> impl Future<Output = Result<Self>>;
 
     /// Writes or renews a node's entry, which must expire after `ttl` by the store's clock, or once this connection
-    /// has ended, as an ephemeral znode does.
+    /// has ended, as an ephemeral znode does. Don't use a fixed time instead, because `ttl` differs between calls.
     ///
     /// Store the whole node; it implements `Serialize`. If the store already has an entry with the same name and a
     /// higher [incarnation](Node::incarnation), keep that one unless it has expired or [has left](Node::has_left).
@@ -136,7 +139,7 @@ pub trait Registry: Sized + 'static {
     fn announce(&mut self, node: &Node, ttl: Duration) -> impl Future<Output = Result<()>>;
 
     /// Marks a departing node's entry, so that [`list`](Registry::list) returns it [as left](Node::with_left) until
-    /// `ttl` runs out.
+    /// `ttl` runs out. The SDK doesn't call this when the daemon merely restarts.
     ///
     /// The default implementation announces the node in that form. Override it if your entries end with their
     /// connection, because this one has to outlive it.

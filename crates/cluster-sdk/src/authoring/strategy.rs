@@ -59,6 +59,10 @@ pub trait Strategy: Sized + 'static {
     }
 
     /// Describes the source for a valid config, and returns any warnings about that config. Don't contact the source.
+    ///
+    /// If you set `needs_secret`, your `secret` option can still be empty. The daemon doesn't fill it in if the config
+    /// file has no top-level `secret`, if users have set `cookie_file` or `cookie_env` in your options, or under
+    /// `cluster-host discover`.
     #[must_use]
     fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
         StrategyProperties::default()

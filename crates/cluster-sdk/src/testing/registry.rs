@@ -47,6 +47,10 @@ const BLOCKED_AFTER: Duration = Duration::from_secs(5);
 ///
 /// Use a fresh store, or the first step proves little. The entries have a random cluster name, and expire after five minutes.
 ///
+/// Some mistakes go unnoticed, so test for them yourself. `changed` may never return, return on renewals, or only fail
+/// after a second or more. `announce` may use a fixed time instead of `ttl`, or keep an older incarnation from replacing
+/// an entry that has left.
+///
 /// ```no_run
 /// # fn test<MyRegistry: cluster_sdk::Registry>() {
 /// let config = serde_json::json!({ "url": "http://127.0.0.1:2379" });

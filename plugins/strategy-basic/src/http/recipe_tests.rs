@@ -59,6 +59,8 @@ fn node(ip: &str) -> Node {
     Node::try_new(&format!("app@{ip}")).unwrap()
 }
 
+/// Outside Google Cloud, there's no metadata server, so the recipe's two `token` lines become
+/// `token.command = ["gcloud", "auth", "print-access-token"]`.
 #[test]
 fn finds_the_running_instances_of_all_zones_of_compute_engine() {
     let line = "GET /computeMetadata/v1/instance/service-accounts/default/token";
@@ -164,6 +166,8 @@ fn prometheus() {
 
 /// The fields, states and network modes are those of `ContainerSummary` in
 /// <https://github.com/moby/moby/blob/master/api/swagger.yaml>.
+///
+/// The recipe leaves out containers without an IPv4 address of their own, such as those on the `host` network.
 #[test]
 fn only_running_docker_containers_with_an_address_are_ready() {
     let container = |app, state, mode, networks| {

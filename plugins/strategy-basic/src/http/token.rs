@@ -173,6 +173,7 @@ impl TokenSource {
         Ok(form.finish())
     }
 
+    /// Runs the token command. If it fails, the error quotes its standard error, so it mustn't print secrets there.
     async fn run(&self) -> Result<Vec<u8>, Reason> {
         let environment = Environment { env: &BTreeMap::new(), pass_env: &[] };
         let command = Command::new(self.config.command.as_deref().unwrap_or_default(), environment);

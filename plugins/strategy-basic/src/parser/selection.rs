@@ -2,6 +2,9 @@
 //!
 //! The JSONPath library needs a tree. We therefore follow names, indexes and wildcards through the text ourselves, and
 //! give the library the rest of the query with the smallest part of the document that can answer it.
+//!
+//! An item's tree takes roughly 15 times as much memory as its text, or up to 150 times if it's deeply nested. With `..`,
+//! a slice, a union or a filter that contains `$`, the whole list is parsed as if it were one item.
 
 use std::str::FromStr;
 
