@@ -293,6 +293,7 @@ read_existing(Paths) ->
 
 
 %% Returns a list with the path of a file in the cache. The list is empty for a user without a home directory.
+%% By default, the cache is `~/.cache/cluster_host`, or `~/Library/Caches/cluster_host` on macOS.
 cache(File) ->
     try
         [filename:join(filename:basedir(user_cache, "cluster_host"), File)]

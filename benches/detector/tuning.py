@@ -60,7 +60,10 @@ def power_losses(cluster, _options):
 
 
 def longest_outage(cluster, _options):
-    """Begins with an outage that is reported, and shortens it until no trial is reported any more."""
+    """Begins with an outage that is reported, and shortens it until no trial is reported any more.
+
+    memberlist probes nodes at random, so it also survives many longer outages, and its figure varies more between runs.
+    """
     with cluster.network.isolated(SEEDS):
         began = now()
         cluster.wait(DEATH_SECONDS_MAX, lambda: not cluster.observers(SEEDS))
@@ -114,7 +117,10 @@ def recover(cluster):
 
 
 def count_reports(outcomes):
-    """A report is about a *bystander* if neither the node that makes it nor the node that it names had the fault."""
+    """A report is about a *bystander* if neither the node that makes it nor the node that it names had the fault.
+
+    A node that's cut off suspects the others, and memberlist spreads those suspicions when the node returns.
+    """
     reported = 0
     bystanders = 0
     for victim, downs in outcomes:

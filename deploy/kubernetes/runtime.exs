@@ -5,6 +5,8 @@ if namespace = System.get_env("POD_NAMESPACE") do
   config :cluster_host,
     cluster: namespace,
     failure_detector: true,
+    # Pods that can't join stall the rollout. That costs a Deployment at most `maxUnavailable`
+    # pods, and a StatefulSet one. Don't add `min_members`, or the pods would wait for each other.
     ready: [require_peer: true],
     state: [directory: "/tmp/cluster_host"],
     api: [probe_listen: "[::]:4445"],

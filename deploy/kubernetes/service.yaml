@@ -9,6 +9,7 @@ spec:
   - { name: http, port: 4000 }
 ---
 # This one carries no traffic. It only lists the pods that should form a cluster.
+# For a blue/green deploy, have it select both colors, or give each color its own.
 apiVersion: v1
 kind: Service
 metadata:

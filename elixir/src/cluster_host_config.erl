@@ -242,6 +242,7 @@ program(Options) ->
 
 
 %% On Linux, the Hex package has two programs. Only the dynamic one can load plugin files, but it needs glibc.
+%% A release without plugins can therefore delete `priv/dynamic`.
 included_program(Options) ->
     case has_plugin_files(Options) andalso filelib:is_regular(dynamic_program()) of
         true -> dynamic_program();

@@ -1,4 +1,17 @@
 %% Connects and disconnects nodes when cluster-host requests it.
+%%
+%% A node that resumes after a pause reports its lost connections, and `global` may then disconnect healthy nodes from
+%% each other. So we connect a node only once it answers a probe, and has had `SETTLE_MS` for its reports. The sidecar's
+%% `pauses.rs` does the same. Healthy nodes can still briefly lose connections in these cases:
+%%
+%% - The application sends to, calls or monitors a disconnected node, which makes Erlang connect at once. To prevent
+%%   that, send only to nodes in `nodes()`, or set `disconnect_after`.
+%% - Other code, such as libcluster, connects the nodes.
+%% - The pause begins while `global` is exchanging names with a new node.
+%% - The node resumes after some of its peers have timed it out, but before all have. That window lasts a quarter of
+%%   `net_ticktime`.
+%% - The node's network was paused along with it, as in a suspended virtual machine.
+%% - The machines are so overloaded that opening or closing a connection takes seconds.
 -module(cluster_host_connector).
 -export([run/2, call/2, tag/1, function_name/3, prevents_partitions/0, is_long/1]).
 -export_type([refusal/0]).
@@ -55,6 +68,8 @@ operate(#{<<"type">> := <<"disconnect_if_dead">>} = Request, #{disconnect := Dis
     MayClose = Disconnect =/= never andalso not maps:get(is_guarded, Request, false),
     MayClose andalso disconnect_if_dead(node_name(Request), Disconnect),
     #{};
+%% This request comes when the member is removed, by default 10 s after its source dropped it. Only the default function
+%% is held back. Any other one, even `Node.disconnect/1`, is called although the node may still be running.
 operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}) ->
     case Disconnect =:= {erlang, disconnect_node, []} andalso prevents_partitions() of
         true ->

@@ -140,6 +140,7 @@ join(Table, Query, Subject, {Pid, _} = From) ->
     end.
 
 
+%% A process's new watch replaces its earlier one for the same query, even if it spells the options differently.
 -spec add_watcher(query(), pid(), subject()) -> ok.
 add_watcher(Query, Pid, Subject) ->
     Watchers = watchers(Query),

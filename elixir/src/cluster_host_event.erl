@@ -29,6 +29,7 @@ obstacle(#{<<"node">> := Node} = Obstacle) ->
 
 
 %% Returns whether a member may be an Erlang node. The others only appear among the endpoints.
+%% A node that hasn't said what it is, such as one that only a list or a seed has named, counts as an Erlang node.
 -spec is_erlang(map() | nil) -> boolean().
 is_erlang(#{<<"evidence">> := #{<<"foreign">> := true}}) -> false;
 is_erlang(Member) -> Member =/= nil.

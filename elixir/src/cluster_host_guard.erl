@@ -1,5 +1,9 @@
 %% The part of `disconnect_after` that runs in the node: it tests and closes connections. cluster-host decides
 %% when. Only functions of OTP are called on other nodes, because they may run without this package.
+%%
+%% When connections close, it's normal to see the `nodedown_reason` `killed`, and warnings from `global` about
+%% overlapping partitions. `Phoenix.Presence` and `Phoenix.Tracker` don't react any sooner, because they ignore
+%% `nodedown` and wait for their own `down_period`.
 -module(cluster_host_guard).
 -export([enable/0, test/1, close/1, complete_mesh/1, sockets/1]).
 
@@ -13,6 +17,9 @@
 %% Keeps messages, calls and monitors from opening a lost connection. Returns whether that has succeeded.
 %%
 %% Call it regularly, because `release_handler` resets the parameter. Erlang reads it when a connection ends.
+%%
+%% Nothing restores the old value. cluster-host reconnects the members, but any other lost node needs an explicit
+%% `net_kernel:connect_node/1`, unless it connects to us.
 -spec enable() -> boolean().
 enable() ->
     case application:get_env(kernel, dist_auto_connect, nil) of

@@ -1,4 +1,6 @@
 %% Shows whether `disconnect_after` is in effect, and warns about parts of OTP that do not recover from its netsplits.
+%%
+%% A node is briefly an obstacle while it starts or stops, because it's then connected without a daemon that can vote.
 -module(cluster_host_guard_status).
 -export([new/0, status/1, is_deciding/1, set_obstacles/3, warn/1]).
 -export_type([state/0, status/0]).

@@ -7,6 +7,11 @@
 %% So connections that went dead together close together. When this node loses one to a machine that the probe has found
 %% dead, it closes those to the other such machines, and never one to a node that has answered since.
 %% `cluster_host_config:needs_outage_rule/1` decides where this rule applies.
+%% It then covers all of the node's visible connections, including those of other topologies.
+%%
+%% The rule has a price: a node that has been cut off for 2.5 s can lose all its connections if one of its peers exits
+%% during the outage. It also leaves a race, in which the returning node's new handshake reveals its first loss, and the
+%% new connection then carries the reports of the others. Only `disconnect_after` prevents that.
 -module(cluster_host_outage).
 -export([start/1, close/1]).
 -export([watch/2]).

@@ -179,6 +179,9 @@ ask_name(Socket) ->
 %%
 %% A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
 %% connections. `machine.rs` in the connector `erlang` does the same, and both are tested with its `cases.txt`.
+%%
+%% We can't tell if the distribution doesn't use TCP, or if a custom epmd module can't find the node's port. Such a
+%% connection stays open until the tick times out.
 -spec is_machine_dead(node()) -> boolean().
 is_machine_dead(Node) ->
     Started = erlang:monotonic_time(millisecond),

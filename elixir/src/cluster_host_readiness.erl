@@ -192,6 +192,9 @@ stop_asking(Node, #state{asking = Asking} = State) ->
 
 %% A member without an answer of its own is ready once it has booted. Before that, it may just not have started
 %% `ClusterHost` yet. The boot is checked first, because the term can appear between the two calls.
+%%
+%% Outside a release, a node finishes booting before its applications start. If we connect that early, it counts as
+%% ready until its `ClusterHost` has started.
 answer(Node) ->
     case rpc:call(Node, init, get_status, []) of
         {badrpc, nodedown} ->

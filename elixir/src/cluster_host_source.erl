@@ -117,6 +117,7 @@ connect(#{functions := #{connect := Connect}} = Source, Node) ->
 
 
 %% Removes a node. What happens to its connection is up to cluster-host, as with any other strategy.
+%% libcluster's `disconnect_nodes` skips any node that `list_nodes` leaves out, such as one that was never asked for.
 -spec disconnect(source(), node()) -> true.
 disconnect(Source, Node) ->
     gen_server:call(process(Source), {remove, Node}, infinity).

@@ -16,6 +16,17 @@
 //! Each daemon answers with a [`Summary`] of a test that began after the request. The rules follow the connections,
 //! not the members: see [`participants`].
 //!
+//! # Limits
+//!
+//! Healthy nodes can still briefly lose connections in these cases:
+//!
+//! - A node starts during an outage, and sends a message to a paused machine. The traffic rule only covers connections
+//!   that were lost. This can also happen without `disconnect_after`.
+//! - An overloaded node closes its connections more than 250 ms after the others, just as the outage ends.
+//!
+//! A dead machine's connections stay open until Erlang's tick times out if no daemon knows it to have a guard: its
+//! daemon had already exited, all daemons restart during the outage, or its daemon was new and hadn't answered yet.
+//!
 //! [`global`]: https://www.erlang.org/doc/apps/kernel/global.html#prevent_overlapping_partitions
 
 mod gate;

@@ -1,3 +1,4 @@
+# If a watcher's Kubernetes node dies, the watcher is only replaced once that node returns or is deleted.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

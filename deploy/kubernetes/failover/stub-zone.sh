@@ -2,6 +2,9 @@
 # Prints the block for CoreDNS's Corefile that forwards a namespace's names to its watchers:
 #
 #     stub-zone.sh NAMESPACE
+#
+# When one watcher fails, CoreDNS asks the other. For a short while, some lookups then take 2 s, so the clients'
+# resolver needs a longer timeout than that. glibc's default of 5 s is enough.
 set -eu
 namespace=${1:?usage: stub-zone.sh NAMESPACE}
 

@@ -7,6 +7,7 @@
 //! A node's *group* is the node itself plus the visible nodes that it would stay connected to. If every node in a group
 //! has that same group, then after the closing no connection leads out of it, and so no report of a loss can get in. A
 //! node that is frozen or has no guard doesn't answer, and thereby blocks the closing.
+//! Each node only agrees once its own `disconnect_after` has passed, so if their values differ, the longest applies.
 //!
 //! If the unreachable node returns at that very moment, it sees the leader's TCP reset, and reports that loss to the
 //! others. The order to close still arrives first, because it crosses the network once, while the reset and the report

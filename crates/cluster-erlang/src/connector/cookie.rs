@@ -53,6 +53,7 @@ impl CookieSource {
                 Secret::file(Path::new(&home).join(HOME_FILE))
             }
         };
+        // The group may read it, so that a Kubernetes Secret works with `defaultMode: 0440` and the pod's `fsGroup`.
         let is_exposed = secret.path().and_then(small_file::mode).is_some_and(|mode| mode & 0o004 != 0);
 
         let text = secret.exact().reveal().map_err(|error| {

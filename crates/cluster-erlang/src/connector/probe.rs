@@ -38,6 +38,7 @@ pub(super) async fn diagnose(
 }
 
 /// Returns our name for probes. It never changes, because a node keeps every name it sees as an atom.
+/// The name may also remain in that node's `nodes(known)`.
 pub(super) fn probe_name(own: &NodeName) -> String {
     let name = format!("probing-{own}");
     if NodeName::try_new(&name).is_ok() { name } else { format!("probing@{}", own.host()) }

@@ -3,6 +3,9 @@
 //! Only that node can open and close its own connections. So we *attach* to it: we connect as a hidden node,
 //! and call functions on it. A [`session`] lasts as long as that connection, and a background task starts a
 //! new one whenever it ends.
+//!
+//! The node can also start while its daemon is down. If a source such as DNS lists it, the other nodes connect to it
+//! anyway. With gossip or `postgres`, it's the daemon that announces the node, so it stays alone until that's back.
 
 mod attach;
 mod connected_nodes;

@@ -4,6 +4,9 @@
 //! their `global` disconnects the lost node too. A node that resumes after a long pause finds all its
 //! connections closed. If it has already reconnected when it reports that, the healthy nodes disconnect from
 //! each other. So we connect two nodes only once both respond, and have had time to send their reports.
+//!
+//! This can't help if the application or other code opens the connection. `cluster_host_connector.erl` in the Elixir
+//! package follows the same rule, and lists the races that remain.
 
 use std::{collections::BTreeSet, time::Duration};
 
