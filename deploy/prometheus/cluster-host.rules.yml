@@ -5,6 +5,7 @@
 #
 # If a target has a label with the name of one of ours, such as `node`, Prometheus renames ours to `exported_node`. So each
 # rule handles both names.
+# The Prometheus Operator, for example, adds `service` to its targets.
 groups:
   - name: cluster-host
     rules:
@@ -38,6 +39,7 @@ groups:
       # Nodes that list the same other machines, such as databases, only have the second hash in common. While members come
       # and go all the time, no two scrapes see the same ones. If those are only services, such as short jobs, the third hash
       # still shows a split.
+      # The hashes also differ briefly whenever a node joins or leaves, so the alert waits three minutes.
       - alert: ClusterSplit
         expr: >-
           max by (cluster, exported_cluster, topology, exported_topology) (cluster_topology_members_hash{job="cluster-host"})

@@ -1,4 +1,7 @@
 //! A service's endpoints, as server-sent events.
+//!
+//! There's no consensus on the list, so each side of a network partition has its own. A client that shards by the
+//! endpoints can then have two owners for one key, even if it waits out `isolated` and `stale`.
 
 use std::{convert::Infallible, future::ready, sync::Arc, task::Poll, time::Duration};
 

@@ -40,7 +40,8 @@ impl MemberList {
         members: Listed,
         local_node: Option<NodeName>,
     ) -> Self {
-        // A filter doesn't apply to `unconfirmed`, so that a client can poll it without receiving every member.
+        // No event says that a member is confirmed, so a client has to poll `unconfirmed`. A filter doesn't apply to it,
+        // so that the client can do that without receiving every member.
         let unconfirmed = snapshot.unconfirmed.iter().cloned().collect();
         let unwatched = snapshot.unwatched.iter().filter(|name| members.contains(name));
         let list = Members::builder()

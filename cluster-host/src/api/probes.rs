@@ -1,6 +1,7 @@
 //! Probes and metrics: `/healthz`, `/ready` and `/metrics`.
 //!
 //! The responses name no other daemon's nodes, so they need no token and can be exposed to other machines.
+//! A request still makes the daemon count its members, so a firewall should admit only the kubelet and Prometheus.
 //!
 //! | path | response |
 //! |---|---|

@@ -46,6 +46,9 @@ impl TargetsQuery {
     }
 
     /// Returns one target per member, sorted by name.
+    ///
+    /// Each has the labels `node`, `state`, `self` and `topologies`, and `attribute_KEY` for each attribute, all with
+    /// the [`PREFIX`].
     pub(super) fn targets(&self, snapshot: &Snapshot) -> Vec<Target> {
         // A topology of databases, say, must not add the local node to their scrape job.
         let includes_self = |name| snapshot.topologies.get(name).is_some_and(|status| status.includes_self);

@@ -528,6 +528,7 @@ async fn targets(
     let query = TargetsQuery::parse(&parameters).map_err(bad_request)?;
     let (_, snapshot) = state.backend.log().snapshot();
     require_topologies(&snapshot, &query.filter)?;
+    // Prometheus keeps its previous targets after an error, whereas an empty list would stop it from scraping them.
     require_known(&snapshot, &query.filter)?;
     respond_json(&query.targets(&snapshot))
 }

@@ -103,6 +103,8 @@ struct Summary<'a> {
     services: BTreeSet<&'a str>,
 }
 
+/// Checks the configuration with this process's rights. Root can read a secret that the daemon's user can't, so only
+/// `doctor`, which runs as that user, is sure to notice that problem.
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let machine = args.daemon.machine()?;
     let daemon = machine.selected_with_file(args.config.as_deref());

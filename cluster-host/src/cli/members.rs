@@ -61,6 +61,7 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
     if args.json {
+        // Print the response itself, because parsing replaces the values of a newer daemon that we don't know.
         return print_response(out, &response);
     }
 

@@ -1,4 +1,10 @@
 //! `cluster-host secrets`
+//!
+//! Secrets are shown by their position in this daemon's list, because a hash could help someone guess one. The table
+//! therefore looks the same after the first and the second step of a rotation.
+//!
+//! A watcher is only known from its pings. One that has stopped shows as `no answer` for three minutes, and an attacker
+//! on the network path can hide one by dropping its pings.
 
 use std::io::Write;
 

@@ -102,6 +102,7 @@ fn push_srv(
     let label = address_label(address.ip());
     let target = [&[u8::try_from(label.len()).unwrap_or_default()], label.as_bytes(), domain].concat();
     // `HAProxy` divides a weight by 256, and rounds up. Without weights, each server gets 1, as its fixed servers do.
+    // With weights, the default is 100, so any fixed servers in the same backend need a weight too.
     let weight = weight.map_or(1, |weight| u16::from(weight) * 256);
     let [priority, weight, port] = [1, weight, address.port()].map(u16::to_be_bytes);
     push_fields(bytes, RecordType::SRV, &[&priority[..], &weight, &port, &target].concat());

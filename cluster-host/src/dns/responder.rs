@@ -30,6 +30,8 @@ use crate::{
 };
 
 /// How the query arrived, which limits the size of the response.
+///
+/// Without EDNS, UDP has room for about 28 A records. TCP has room for about 4,000, or for 1,300 SRV records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Tcp,

@@ -12,7 +12,8 @@ pub(super) enum QuerySubject {
     /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`. `TAG.NAME.service` and `_NAME._TAG.service` yield
     /// `TAG.NAME`.
     Service(String),
-    /// `NAME.peers`, which Consul doesn't have.
+    /// `NAME.peers`, which Consul doesn't have. It's for a program that only becomes healthy once it has joined its
+    /// peers, and it lists the instances that `cluster-host wait --peers` counts.
     Peers(String),
     /// `NAME.node`.
     Node(String),

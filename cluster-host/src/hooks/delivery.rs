@@ -64,6 +64,8 @@ impl Action {
                 }
                 let variables = event.variables.iter();
                 let command = variables.fold(command, |command, (name, value)| command.env(name, value));
+                // A program that the command leaves in the background must redirect its output. We close the pipes soon
+                // after the command exits, so its next write would fail.
                 command.input(&event.body).timeout(config.timeout.get()).run().await?;
                 Ok(())
             }

@@ -2,6 +2,9 @@
 //!
 //! By default, a host that has become ready stays ready ([`ReadyConfig::once`]). Otherwise, losing one node could take
 //! all the others out of service.
+//!
+//! So without `once`, `min_members` should be no higher than a majority. Nothing here rides out a brief dip below it,
+//! which is a job for the probe's `failureThreshold`.
 
 use std::{collections::BTreeSet, fmt, fs, path::Path};
 
@@ -212,6 +215,9 @@ impl ReadinessState {
     }
 
     /// Returns why the local node doesn't count as having joined its cluster.
+    ///
+    /// An instance that runs without a daemon looks like a peer that can't be reached, which is why `require_peer` is
+    /// off by default.
     fn join_problem(&self, peers: &[&Member], snapshot: &Snapshot) -> Option<&'static str> {
         if snapshot.awaits_seeds() {
             Some("the node hasn't joined through its seeds; the topology's health says why")

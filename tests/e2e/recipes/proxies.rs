@@ -186,7 +186,7 @@ fn restart_and_isolate(lab: &Lab, load: &Load, watcher: &mut Host, instances: &[
     let wait_failed_queries = |watcher: &Host| {
         let failed = || metric(watcher, "cluster_dns_queries_total{result=\"servfail\"}");
         let before = failed();
-        // nginx sends one query in two seconds.
+        // nginx sends one query in two seconds, so that's also how long it can take to follow a change.
         wait_until("failed queries of both proxies", || failed() > before + 15);
         load.wait_servers(instances);
     };
@@ -264,6 +264,7 @@ fn nginx_haproxy_and_curl_follow_three_instances_and_then_sixty_without_losing_a
             load.wait_servers(&instances);
             load.take_errors();
             // glibc prefers the two addresses with the longest prefix of its own (RFC 6724, rule 9).
+            // Clients that use the system's resolver therefore spread their load unevenly.
             let answers = answers_of_curl(lab, directory.path(), 2);
             assert!(answers.is_subset(&instances.iter().map(|it| it.address.to_string()).collect()));
 
@@ -313,6 +314,7 @@ fn caddy_unbound_and_coredns_follow_the_endpoints() {
         let (_daemon, set_active) = start_listing(lab, directory.path());
         let _servers = [2, 3].map(|machine| serve(lab, (lab.address(machine), 8080).into()));
         let unbound = "server:\n port: 5301\n username: ''\n chroot: ''\n directory: .\n pidfile: ''\n use-syslog: no\n";
+        // The Caddyfile sets `refresh`, because Caddy otherwise looks up the name only once a minute.
         let [caddy, unbound, coredns] = [
             ("Caddyfile", block("caddyfile", 0, &[]), "env HOME=. caddy run --config FILE"),
             ("unbound.conf", format!("{unbound}{}", block("unbound", 0, &[])), "unbound -d -c FILE"),

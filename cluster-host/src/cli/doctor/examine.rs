@@ -6,6 +6,10 @@
 //!
 //! None of the checks needs the daemon: each strategy runs on its own, and strategies and connectors bring their own
 //! checks. They announce nothing and leave no connection open.
+//!
+//! They do send test traffic. Each strategy makes its usual requests, and gossip sends a multicast probe. The `tcp`
+//! connector opens a connection to each node that it tests, and the `erlang` connector asks epmd and makes a handshake.
+//! Other connectors send nothing, unless they define checks of their own.
 
 use anyhow::{Result, ensure};
 use cluster_client::Instance;

@@ -40,6 +40,8 @@ pub(super) struct TestArgs {
     config: String,
 }
 
+/// Runs whichever file the user names. Unlike the commands that find plugins themselves, it doesn't check who can change
+/// the file, even as root.
 pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
     if std::env::var_os(WORKER).is_some() {

@@ -23,6 +23,15 @@ const NAME_CHAR = '[\\p{L}\\p{N}._-]';
 
 /**
  * Returns a filter's terms, all of which must match.
+ *
+ * | term | matches, ignoring case |
+ * |---|---|
+ * | `web`, `"two words"` | that text anywhere, or that phrase as whole words |
+ * | `down` | that state |
+ * | `rack="row 4"`, `zone=` | an attribute with exactly that value, or with any value |
+ * | `office=down` | a member whose connection in the topology `office` is down |
+ * | `-web`, `zone!=a` | whatever `web` or `zone=a` doesn't match |
+ *
  * @param {string} text
  */
 export function parseQuery(text) {
