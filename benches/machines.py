@@ -252,7 +252,7 @@ def changes(site: "Site") -> Iterator[tuple[str, list[float]]]:
 
 
 def newcomer(site: "Site") -> Iterator[tuple[str, list[float]]]:
-    """A daemon without services takes the last machine's place. Unlike time, its instructions can be counted exactly."""
+    """A daemon without services takes the last machine's place. Its instructions vary less than its CPU time."""
     if not isinstance(site, Daemons) or "instructions" not in site.shape.goals:
         return
     *others, machine = site.machines
