@@ -10,7 +10,8 @@ defmodule ClusterHost.Strategy do
           ]
         ]
 
-  libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
+  libcluster's functions `connect`, `disconnect` and `list_nodes` are used. Each such topology runs as a separate `ClusterHost`
+  instance.
 
   libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
   `readiness`, `ignore_hold`, `start_timeout`, `await_peer`, `name`, `cluster`, `secret`, `node`, `api`, `dns`, `plugins`,
