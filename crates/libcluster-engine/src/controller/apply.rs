@@ -51,8 +51,9 @@ impl Controller {
         let desired = &self.with_found(desired.clone());
         let previous = std::mem::replace(&mut self.active.desired, desired.clone());
 
-        self.apply_finders(&previous, now);
         self.reconcile(desired, now);
+        // This marks the services of failing finders, so each has to know its finder by now.
+        self.apply_finders(&previous, now);
         self.assign_holds(holders);
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.detector) {
             detector.configure(config, &desired.topologies, now.instant);
