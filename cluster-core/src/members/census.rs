@@ -15,6 +15,7 @@ use crate::members::member::{Member, MemberState};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Census {
     states: StateCounts,
+    held: StateCounts,
     connected: usize,
     /// No map has an entry without members.
     topologies: OrdMap<TopologyName, TopologyCounts>,
@@ -64,6 +65,12 @@ impl Census {
         self.states
     }
 
+    /// Returns the counts of the members that are [held](Member::hold).
+    #[must_use]
+    pub fn held(&self) -> StateCounts {
+        self.held
+    }
+
     /// Returns the number of members that are [connected](Member::is_connected).
     #[must_use]
     pub fn connected(&self) -> usize {
@@ -100,6 +107,9 @@ impl Census {
 
     pub(crate) fn count(&mut self, member: &Member, step: Step) {
         self.states.count(member.state, step);
+        if member.hold().is_some() {
+            self.held.count(member.state, step);
+        }
         if member.is_connected() {
             step.apply(&mut self.connected);
         }

@@ -141,9 +141,9 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let counts = snapshot.members.census().states();
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count as u64)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
-    let held = |state| snapshot.members.in_state(state).filter(|member| member.hold().is_some()).count();
+    let held = snapshot.members.census().held();
     let samples = [MemberState::Discovered, MemberState::Down, MemberState::Leaving]
-        .map(|state| ([("state", state.as_str())], float(held(state) as u64)));
+        .map(|state| ([("state", state.as_str())], float(held.of(state) as u64)));
     metrics.gauge("cluster_members_held", "Members that are held for maintenance, by state.", samples);
     let is_machine_held = backend.machine_hold().is_some();
     let nodes = || local_nodes::all(snapshot).map(|node| ([("node", node.member.name.as_str())], node));

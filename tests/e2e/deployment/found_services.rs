@@ -174,9 +174,12 @@ fn another_port_is_a_new_instance_that_keeps_the_hold_but_not_the_drain() {
     machine.report(&[entry("web-1", port(3)), entry("web-2", port(2))]);
     machine.wait_state(TWO, Some("leaving"));
     assert_eq!(endpoints(&machine.host, "web"), [""; 0]);
+    let metrics = || machine.host.client().get("/metrics").unwrap().into_body();
+    assert!(metrics().contains("cluster_members_held{state=\"leaving\"} 1"), "{}", metrics());
 
     run(&machine.host, "hold --instance web-2 --cancel", 0);
     machine.wait_state(TWO, Some("up"));
+    assert!(metrics().contains("cluster_members_held{state=\"leaving\"} 0"), "{}", metrics());
     machine.host.check_members_match_events();
 }
 
