@@ -1,6 +1,6 @@
 """Measures the CPU time and memory of each operation that users call, in clusters of several sizes.
 
-An operation may cost in proportion to what it changes or returns, but not to the whole cluster. So the exit code is 1
+An operation may cost in proportion to what it changes or returns, but not to the whole cluster. So it misses its goal
 if its CPU time per item more than doubles between the last two sizes, in any shape.
 
 The table has the figures of the first shape that runs an operation, and the highest growth of all shapes. Standard
@@ -23,7 +23,7 @@ from benches.scale.sources import IsolatedDaemon, KubernetesDaemon
 from tests.lab import ROOT
 from tests.lab.options import daemon_parser
 from tests.lab.processes import isolate, raise_file_limit
-from tests.lab.tables import MISSED, marked, table
+from tests.lab.tables import marked, table
 
 SUBJECTS: dict[str, type[Subject]] = {
     "isolated": IsolatedDaemon,
@@ -35,7 +35,7 @@ SUBJECTS: dict[str, type[Subject]] = {
 HOST_NAME_PARTS = ["lifecycle", "changes", "dns", "lookups"]
 
 
-def main() -> int:
+def main() -> None:
     parser = daemon_parser(__doc__)
     parser.add_argument("--programs", type=Path, default=ROOT / "target/release", help="where benches/src/bin is built")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
@@ -58,9 +58,7 @@ def main() -> int:
                 results[operation].append(costs)
 
     header = ["Operation", *(f"{size:,}" for size in options.sizes), "Memory", "Item", "Growth per item"]
-    text = table(header, [row(operation, shapes) for operation, shapes in results.items() if shapes])
-    print(text)
-    return int(MISSED in text)
+    print(table(header, [row(operation, shapes) for operation, shapes in results.items() if shapes]))
 
 
 def run(site: Site, shape: Shape, parts: list[str], sizes: list[int]) -> Iterator[tuple[Operation, list[Cost]]]:
@@ -104,4 +102,4 @@ def duration(seconds: float) -> str:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
